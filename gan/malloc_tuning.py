@@ -2,7 +2,7 @@
 
 Each layer briefly needs a few MiB of memory. By default glibc then returns that memory to the kernel, which
 zeroes it again for the next layer. This takes up to a tenth of the running time. A ledger node needs the
-opposite setting (`node/malloc_tuning.py`).
+opposite setting (`node/base/malloc_tuning.py`).
 """
 
 from __future__ import annotations

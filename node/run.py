@@ -22,10 +22,10 @@ from facechain.media.system.systemd import notify_ready
 
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import Registrar, WitnessPort
-from .interpreter_tuning import tune_interpreter
-from .malloc_tuning import tune_malloc
+from .base.interpreter_tuning import tune_interpreter
+from .base.malloc_tuning import tune_malloc
+from .base.open_file_limit import raise_limit
 from .node_logs import reopen_log_files
-from .open_file_limit import raise_limit
 from .service import ListenAddresses, Node, NodeKeys
 from .settings.config import NodeConfig
 from .settings.last_start import note_start

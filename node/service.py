@@ -34,6 +34,9 @@ from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreFailure, WitnessPort
 from .api.base.sign_detection_results import ResultSigner
 from .api.handlers.server_config_and_context import ApiConfig
+from .base.clock_health import WATCH_SECONDS, ClockHealth, ClockTrouble
+from .base.clocks import monotonic_ms
+from .base.open_file_limit import api_connections_max
 from .chain.active_chain import ActiveChain, ChainPolicy
 from .chain.block_template import Template
 from .chain.chain_writer import ChainWriter
@@ -41,8 +44,6 @@ from .chain.final_block import FinalBlockRecord, FinalBlockWatch, LostBlock
 from .chain.protocol_version_watch import VersionWatch
 from .chain.reorg_watch import ReorgWatch
 from .chain.tip_change_types import ChainUpdate
-from .clock_health import WATCH_SECONDS, ClockHealth, ClockTrouble
-from .clocks import monotonic_ms
 from .http_server import ApiServer
 from .index.lazy_block import blocks_in_memory
 from .index.removals import DECISIONS, is_removal, is_revocation_in_force
@@ -56,7 +57,6 @@ from .mining.pacing import CONFIRMING_BLOCKS, needs_pacing
 from .mining.recent_peers import RecentPeers
 from .mining.staggered_start import has_mined_recent_blocks
 from .mining.worker_pool import MiningWorkerPool
-from .open_file_limit import api_connections_max
 from .peers.networking_service import NetworkingService
 from .peers.operator_commands import PeerAdmin
 from .settings.config import NodeConfig

@@ -21,7 +21,7 @@ from facechain.cli.errors import RefusedError, UsageError, changed_command, desc
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.command_lines import join_words
-from facechain.node.interpreter_tuning import tuned_interpreter
+from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .api_token_commands import token
 from .hidden_images import picture

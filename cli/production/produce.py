@@ -26,7 +26,7 @@ from facechain.cli.common.unused_names import unused_name
 from facechain.cli.common.watermark_options import WatermarkCommand
 from facechain.cli.errors import UsageError, changed_command
 from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
-from facechain.node.interpreter_tuning import tuned_interpreter
+from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .produce_options import SECTIONS, ProducerOptions, check_options, produce_options
 from .produce_output import print_batch, print_warnings, say_seed_file

@@ -11,7 +11,7 @@ from typing import Final
 
 from facechain.consensus.block import Header
 from facechain.consensus.params import Params
-from facechain.node.clocks import monotonic_ms
+from facechain.node.base.clocks import monotonic_ms
 
 WARN_EVERY_MS: Final = 60_000
 RECENT_MS: Final = 60_000

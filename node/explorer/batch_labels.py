@@ -27,8 +27,8 @@ from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, Por
 from facechain.media.portraits.recipe import PortraitRecipe
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.image_registrations import stage_summary
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.proofs.revocation_status import RevocationReader
-from facechain.node.sized_cache import SizedCache
 
 from .label_summaries import LabelSummaries
 

@@ -16,8 +16,8 @@ from typing import Final
 
 from facechain.media.dataset.file_list import ListedFile
 from facechain.media.dataset.image_groups import FOLDERS_NAMED_MAX, counted_patterns, group_images
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.storage.stored_list import StoredList
-from facechain.node.sized_cache import SizedCache
 
 GROUPS_MAX: Final = 60
 EXAMPLES_MAX: Final = 40

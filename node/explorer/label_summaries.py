@@ -14,7 +14,7 @@ from facechain.media.dataset.published_labels import PublishedLabels, RecordedFi
 from facechain.media.dataset.table import encode_rows
 from facechain.media.dataset.table_summary import summarize_table
 from facechain.media.errors import FileRejected
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 
 SUMMARIES_KEPT: Final = 64
 VALUES_SHOWN_MAX: Final = 12

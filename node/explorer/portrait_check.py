@@ -20,7 +20,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.shared_tasks import SharedTasks
 from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.image_store.due.regenerated_portraits import Portrait, PortraitRecipes
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 

@@ -22,8 +22,8 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.api.handlers.server_config_and_context import CONTEXT, context_of
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.due.regenerated_portraits import Portrait, RegeneratedPortraits
-from facechain.node.sized_cache import SizedCache
 from facechain.node.wire.session_rules import TokenBucket
 
 SIDE_PIXELS: Final = 256

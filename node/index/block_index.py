@@ -27,7 +27,7 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import ImageBatch, Stage
 from facechain.consensus.statement import StatementHeader
-from facechain.node.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
+from facechain.node.base.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
 from facechain.node.store.errors import StoreError
 
 from .chain_index import ChainReader, Place

@@ -24,7 +24,7 @@ from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import BatchHeader, StatementHeader
 from facechain.consensus.withhold_or_erase_requests import is_unpublished
 from facechain.media.dataset.title import title_in
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 
 from .batch_groups import PREFIX_DIGITS_MIN, GroupIndex, id_range
 from .block_index import HasChain, IndexedStatement, IndexIncomplete, place_at

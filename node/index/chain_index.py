@@ -22,7 +22,7 @@ from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
 from facechain.consensus.state_transition import CheckedStatement
 from facechain.consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
-from facechain.node.sized_cache import SizedCache
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.record_runs.bloom_filters import RunFilters
 from facechain.node.store.record_runs.row_layout import PlacedRecords, plain_rows

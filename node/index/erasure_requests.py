@@ -23,7 +23,7 @@ from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import ERASURE_TAG, Erasure
 from facechain.media.system.file_access import open_descriptor, sync_descriptor, sync_folder
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.store.interface import Reader
 from facechain.node.store.schema import Table
 

@@ -28,8 +28,8 @@ from facechain.media.system.install_advice import (
 )
 from facechain.media.system.resources import free_inodes
 from facechain.media.system.users import is_root
+from facechain.node.base.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from facechain.node.keys.keystore import SUFFIX, Keystore
-from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from facechain.node.repair_advice import add_peer_command, command_in, copy_from_backup, damaged_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.exposure import open_port_warning

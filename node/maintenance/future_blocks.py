@@ -18,7 +18,7 @@ from facechain.consensus.base.display import duration_text, time_text
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.consensus.params import Genesis
 from facechain.media.dataset.link import BatchLink
-from facechain.node.clock_health import CLOCK_ADVICE
+from facechain.node.base.clock_health import CLOCK_ADVICE
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.repair_advice import DOCTOR, abandon_command, command_in
 from facechain.node.settings.config import NodeConfig

@@ -20,6 +20,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_payload_hash
+from facechain.node.base.sqlite_files import delete_database
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.block_store import operator_refusals, write_operator_refusal, write_refused
 from facechain.node.index.chain_index import (
@@ -30,7 +31,6 @@ from facechain.node.index.chain_index import (
 )
 from facechain.node.repair_advice import UNUSABLE_STORE
 from facechain.node.settings.data_dir import CATALOGUE_FILE, DataDir
-from facechain.node.sqlite_files import delete_database
 from facechain.node.store.errors import StoreCorrupt
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages

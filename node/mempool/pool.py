@@ -25,7 +25,7 @@ from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.state_transition import CheckedStatement
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.index.chain_index import references
 
 from .author_queue import AuthorQueue, PoolEntry

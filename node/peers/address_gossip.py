@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from facechain.node.clocks import monotonic_ms
+from facechain.node.base.clocks import monotonic_ms
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.wire.address_groups import may_advertise
 from facechain.node.wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses

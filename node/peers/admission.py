@@ -11,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.address_groups import canonical_host, host_and_port, network_group
 from facechain.node.wire.connection import PeerConnection

@@ -10,7 +10,7 @@ import contextlib
 import time
 from collections import OrderedDict
 
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.sync.actions import BlockReady, PeerId, StatementReceived
 
 BACKLOG_BYTES_MAX = 32 * 2**20

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
-from facechain.node.sized_cache import SizedCache
+from facechain.node.base.sized_cache import SizedCache
 
 RECENT_BYTES_MAX = 32 * 2**20
 """Size limit of the cache of recently confirmed statements. The least recently used are evicted first."""

@@ -23,7 +23,7 @@ from typing import Final
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.checkpoint_votes import VOTES_EACH, BlockPlace, votes_among
 from facechain.node.index.checkpoint_votes import changed_quorums

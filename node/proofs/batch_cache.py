@@ -14,8 +14,8 @@ from facechain.consensus.base.merkle import Tree
 from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import BatchHeader, Statement
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.index.chain_index import ChainReader, Place
-from facechain.node.sized_cache import SizedCache
 
 from .related_statements import RelatedStatements
 

@@ -22,8 +22,8 @@ from facechain.consensus.image_records import Records
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import BatchHeader
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
-from facechain.node.sized_cache import SizedCache
 
 from .batch_cache import BatchCache
 from .file_serving_status import CLAIMS_MAX, FileStates

@@ -23,7 +23,7 @@ from enum import StrEnum
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.statement import Statement
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS, MAX_STATEMENTS_SEEN
 
 

@@ -11,7 +11,7 @@ from facechain.consensus.base.errors import ConsensusError, RuleViolation
 from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.wire.limits import MAX_ANNOUNCERS, MAX_HEADERS_AHEAD, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES
 
 from .actions import Action, DropPeer, PeerId, Punish

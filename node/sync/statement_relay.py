@@ -30,7 +30,7 @@ from typing import Final
 from facechain.consensus.base.errors import ConsensusError, DecodeError, RuleViolation
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_payload_hash
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.wire.limits import MAX_INVENTORY
 from facechain.node.wire.messages import GetStatements, Inventory, Missing, NotFound
 from facechain.node.wire.reply_packing import cut_statements

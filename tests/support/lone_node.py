@@ -15,12 +15,12 @@ from facechain.consensus.payloads import AnyPayload
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
 from facechain.node.api.base.node_interface import PeerInfo, RuntimeStatus, StoreFailure
+from facechain.node.base.clock_health import ClockTrouble
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.block_template import Template
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.chain.tip_change_types import ChainUpdate
-from facechain.node.clock_health import ClockTrouble
 from facechain.node.mempool import Drop, Mempool, MempoolLimits, Submission
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.equivocation_watch import EquivocationWatch

@@ -26,7 +26,7 @@ from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, nam
 from facechain.media.system.processes import process_wide_lock
 from facechain.media.verdict.cutout_search import search_cutouts
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 
 from .published_seed import published_seed
 from .registration_evidence import CLAIMS_MAX

@@ -13,10 +13,10 @@ from typing import Any, Protocol
 
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.statement import Statement
+from facechain.node.base.clock_health import ClockTrouble
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.final_block import LostBlock
 from facechain.node.chain.reorg_watch import ReorgWatch
-from facechain.node.clock_health import ClockTrouble
 from facechain.node.image_store.due.holdings import SetHoldings
 from facechain.node.image_store.exchange.upkeep import MissingFiles
 from facechain.node.mempool import Mempool, Submission

@@ -41,6 +41,7 @@ from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.api.views.batch_proof import BatchProofs
 from facechain.node.api.views.shared_images import RecentLosses
 from facechain.node.api.views.statements import MempoolStatus
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.exchange.on_demand import FetchBusy, OnDemandFetcher
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.comparison_thumbnails import References
@@ -50,7 +51,6 @@ from facechain.node.proofs.absence import AbsenceProver
 from facechain.node.proofs.proof_file_builder import ProofFiles
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_ONCE
-from facechain.node.sized_cache import SizedCache
 
 from .metrics import Metrics
 

@@ -17,7 +17,7 @@ from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.image_file_storage import storage_error
 from facechain.node.api.base.limits import UNFINISHED_STATEMENTS_MAX
 from facechain.node.api.base.parameters import path_hash, query_uint, read_body, read_hash
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.keys.image_encryption import is_encrypted_image
 
 from .bulk_uploads import held_objects

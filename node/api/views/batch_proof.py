@@ -19,10 +19,10 @@ from facechain.consensus.block import EMPTY_BODY
 from facechain.consensus.payloads import ImageBatch
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, not_found
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs.errors import EvidenceUnavailable
 from facechain.node.proofs.proof_file_builder import ProofFiles
-from facechain.node.sized_cache import SizedCache
 
 from .batch_listings import withdrawals_view
 from .batch_summary import BatchSummary

@@ -27,7 +27,7 @@ from facechain.node.api.base.error_responses import ApiProblem, batch_not_found,
 from facechain.node.api.base.face_rule import choose
 from facechain.node.api.base.lanes import Lane, in_lane
 from facechain.node.api.base.shared_tasks import SharedTasks
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.index.chain_index import Place, RecordPlace
 from facechain.node.proofs.batch_cache import CachedBatch
 from facechain.node.proofs.revocation_status import RevocationReader

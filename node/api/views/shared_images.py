@@ -21,11 +21,11 @@ from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.title import title_in
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.index.chain_index import Place, RecordPlace
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX
 from facechain.node.proofs.key_successors import with_successors
 from facechain.node.proofs.left_out_images import LeftOut
-from facechain.node.sized_cache import SizedCache
 
 from .batch_listings import open_batch
 from .batch_parts import stage_details

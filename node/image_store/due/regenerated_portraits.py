@@ -24,7 +24,7 @@ from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
 from facechain.media.portraits.recipe import CannotRegenerate, PortraitRecipe, published_recipe
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace

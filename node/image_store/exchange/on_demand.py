@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.image_store.due.find_missing_images import MissingImages
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.store.errors import StoreError

@@ -15,10 +15,10 @@ from typing import Final, TypeAlias, TypeVar
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.due.block_images import block_files, private_files
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
-from facechain.node.sized_cache import SizedCache
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import PeerId
 from facechain.node.sync.byte_rate_limit import ByteAllowance

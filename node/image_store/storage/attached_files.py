@@ -31,7 +31,7 @@ from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.files.temporary import remove_abandoned, remove_leftovers_of_all_hosts
 from facechain.media.formats.identification import format_of
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.repair_advice import LOST_FILES
 
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked

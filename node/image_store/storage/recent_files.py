@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from facechain.node.sized_cache import SizedCache
+from facechain.node.base.sized_cache import SizedCache
 
 RECENT_BYTES: Final = 32 << 20
 RECENT_FILES: Final = 4_096

@@ -17,7 +17,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.node.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
+from facechain.node.base.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
 
 VERSION: Final = 1
 """The version of the tables. Releases up to 0.9.0 write the same tables, with the version 0."""

@@ -18,7 +18,7 @@ from enum import IntEnum, StrEnum
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.node.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
+from facechain.node.base.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
 
 VERSION: Final = 1
 ROWS_PER_STEP: Final = 512

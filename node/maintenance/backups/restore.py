@@ -18,6 +18,7 @@ from typing import Final
 
 from facechain.consensus.base.steps import Plan, Step
 from facechain.media.files.atomic_write import sync_folder, write_file
+from facechain.node.base.sqlite_files import delete_database
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import (
     UNREADABLE,
@@ -37,7 +38,6 @@ from facechain.node.repair_advice import Notice, command_in
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to
-from facechain.node.sqlite_files import delete_database
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_behind
 from facechain.node.store.instance_lock import InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages

@@ -16,7 +16,7 @@ import heapq
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
-from facechain.node.saved_times import is_recent
+from facechain.node.base.saved_times import is_recent
 from facechain.node.wire.address_groups import canonical_host, may_advertise, network_group
 from facechain.node.wire.limits import MAX_ADDRESSES
 from facechain.node.wire.messages import Address

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from facechain.consensus.base.encoding import U16, U64, as_array, as_bool, as_text, as_uint, pack, unpack
-from facechain.node.saved_times import is_recent
+from facechain.node.base.saved_times import is_recent
 from facechain.node.wire.limits import (
     ADDRESS_HORIZON_SECONDS,
     ADDRESS_SLOTS,

@@ -17,8 +17,8 @@ from types import MappingProxyType
 from typing import Final
 
 from facechain.consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
-from facechain.node.bounded_dict import put_bounded
-from facechain.node.saved_times import is_recent
+from facechain.node.base.bounded_dict import put_bounded
+from facechain.node.base.saved_times import is_recent
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.limits import (

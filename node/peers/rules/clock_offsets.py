@@ -10,7 +10,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from statistics import median
 
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 
 CLOCK_PEERS_MIN = 3
 """Minimum number of peers that must report their time before the local clock is judged."""

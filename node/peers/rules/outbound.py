@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 
-from facechain.node.saved_times import is_recent
+from facechain.node.base.saved_times import is_recent
 from facechain.node.wire.address_groups import Reach, network_group, reach_of
 from facechain.node.wire.limits import (
     FEELER_SECONDS,

@@ -21,7 +21,7 @@ from facechain.consensus.audit.absence import Gap, find_gap
 from facechain.consensus.base import merkle
 from facechain.consensus.base.kv import MissingNode
 from facechain.consensus.pixel_hash_index import LEAF_HASHES, Run, leaf_hashes
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.store.errors import NOTHING
 from facechain.node.store.interface import Reader
 from facechain.node.store.schema import Table, height_key

@@ -21,7 +21,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, RoleProposal
 from facechain.consensus.state import ProposalEntry
 from facechain.consensus.statement import Statement
-from facechain.node.clock_health import ClockTrouble
+from facechain.node.base.clock_health import ClockTrouble
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.settings.genesis_file import GenesisDocument, params_from_json
 from facechain.node.store.schema import Table

@@ -22,8 +22,8 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.file_list import FileList
 from facechain.media.files.listed_paths import OWN_FILES
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.storage import stored_list
-from facechain.node.sized_cache import SizedCache
 from support.chain import SUBMITTER
 from support.commands import output
 from support.folder_trees import download_zip, image, list_of, read_tree, write_tree, zipped

@@ -13,8 +13,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 from facechain.consensus.block import Block, seal_header
+from facechain.node.base.clock_health import SETTLE_MS
 from facechain.node.chain.slow_clock_warning import RECENT_MS
-from facechain.node.clock_health import SETTLE_MS
 from facechain.node.image_store.exchange import on_demand, upkeep
 from facechain.node.image_store.exchange.sets import mirror
 from facechain.node.mining import catch_up

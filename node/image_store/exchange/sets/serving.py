@@ -21,12 +21,12 @@ from typing import Final
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.file_rule import FileRule
 from facechain.node.settings.config import IMAGE_MIB_MAX
-from facechain.node.sized_cache import SizedCache
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import PeerId
 from facechain.node.sync.byte_rate_limit import ByteAllowance

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
-from facechain.node.bounded_dict import put_bounded
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.image_store.storage.attached_files import AttachedFiles
 from facechain.node.sync.actions import PeerId
 from facechain.node.sync.set_download import FilePiece

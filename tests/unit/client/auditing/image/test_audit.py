@@ -30,7 +30,7 @@ from facechain.consensus.audit.not_found_reliability import STALE_MS
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
-from facechain.node.clock_health import ClockTrouble
+from facechain.node.base.clock_health import ClockTrouble
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis, make_stage
 from support.image_files import png_of

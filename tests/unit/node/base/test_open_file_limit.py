@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, api_connections_max, raise_limit
+from facechain.node.base.open_file_limit import RESERVED_DESCRIPTORS, api_connections_max, raise_limit
 
 
 @pytest.fixture

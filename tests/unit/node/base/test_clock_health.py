@@ -2,7 +2,7 @@
 
 import pytest
 
-from facechain.node.clock_health import SETTLE_MS, ClockHealth
+from facechain.node.base.clock_health import SETTLE_MS, ClockHealth
 
 LIMIT_MS = 15_000
 START_MS = 1_800_000_000_000

@@ -9,7 +9,7 @@ from facechain.cli.testnet.process import clean_environment
 CHURN = """
 import json, sys
 from pathlib import Path
-from facechain.node.malloc_tuning import tune_malloc
+from facechain.node.base.malloc_tuning import tune_malloc
 
 def anonymous_mib():
     lines = Path("/proc/self/status").read_text().splitlines()

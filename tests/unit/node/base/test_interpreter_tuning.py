@@ -8,11 +8,11 @@ import sys
 import pytest
 
 from facechain.cli.testnet.process import clean_environment
-from facechain.node.interpreter_tuning import GC_THRESHOLDS, SWITCH_SECONDS, tuned_interpreter
+from facechain.node.base.interpreter_tuning import GC_THRESHOLDS, SWITCH_SECONDS, tuned_interpreter
 
 TELL = """
 import gc, json, sys
-from facechain.node.interpreter_tuning import tune_interpreter
+from facechain.node.base.interpreter_tuning import tune_interpreter
 
 def settings():
     return [sys.getswitchinterval(), gc.get_threshold()]

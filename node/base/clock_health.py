@@ -13,8 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.steps import Step
-
-from .repair_advice import DOCTOR, command_in
+from facechain.node.repair_advice import DOCTOR, command_in
 
 SETTLE_MS: Final = 60_000
 """After the system clock jumps, the node distrusts it and pauses mining for this many milliseconds."""
