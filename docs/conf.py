@@ -11,6 +11,7 @@ project = "facechain"
 root_doc = "docs/index"
 include_patterns = [
     "*.md",
+    "client/README.md",
     "node/README.md",
     *(f"{folder}/**.md" for folder in ("docs", "gan", "media", "tests")),
 ]
@@ -29,7 +30,9 @@ html_show_copyright = False
 
 def add_menu(_application: Any, page: str, source: list[str]) -> None:
     """Make the site's menu from the lists of links in the index, which so stays plain Markdown in a checkout."""
-    if page.startswith(("tests/", "gan/README", "node/")):  # linked from other pages, and not in the menu
+    if page.startswith(
+        ("tests/", "client/", "gan/README", "node/")
+    ):  # linked from other pages, and not in the menu
         source[0] = f"---\norphan: true\n---\n{source[0]}"
     if page == "docs/index":
         for title, section in re.findall(r"^#+ (.+)\n([^#]*)", source[0], re.MULTILINE):

@@ -1,7 +1,7 @@
 """`facechain audit` finds out whether an image is registered and by whom, and verifies the node's evidence.
 
 The command resolves its arguments, and then takes one of three routes: one image, one set, or a list. "How an audit
-works" in `node/README.md` follows them into the library.
+works" in `client/README.md` follows them into the library.
 """
 
 from __future__ import annotations

@@ -73,6 +73,12 @@ def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> 
         ("consensus.image", "media.pixels.pixel_hashing"),
         ("consensus.watermark.reading", "media.watermark.reading"),
         ("gan.marks.watermark", "media.watermark.embedding"),
+        ("node.client", "client"),
+        ("node.client.submitting.outbox.store", "client.submitting.outbox.store"),
+        ("node.recovery", "cli.operate.recovery"),
+        ("node.upload_registration", "cli.operate.upload_registration"),
+        ("node.sized_cache", "node.base.sized_cache"),
+        ("media.anonymization.detection.yunet", "media.faces.detection.yunet"),
         ("node.runs", "node.store.record_runs"),
         ("node.runs.table", "node.store.record_runs.update_and_lookup"),
         ("node.protocol.peer_book", "node.peers.rules.address_book"),
@@ -167,6 +173,24 @@ def test_a_class_that_was_pickled_by_its_old_path_is_read() -> None:
 
     written = b"cfacechain.node.protocol.peer_book\nAddressBook\n."
     assert pickle.loads(written) is AddressBook
+
+
+def test_an_error_of_the_client_that_was_pickled_by_its_old_path_is_read() -> None:
+    from facechain.client import UsageError
+
+    written = pickle.dumps(UsageError("no key"), protocol=0)
+    error = pickle.loads(written.replace(b"cfacechain.client.", b"cfacechain.node.client."))
+    assert b"cfacechain.client." in written
+    assert type(error) is UsageError
+    assert error.message == "no key"
+
+
+def test_the_loggers_of_the_client_keep_their_names() -> None:
+    from facechain.client.submitting import submitter
+
+    assert submitter._log.name == "facechain.node.client.submitting.submitter"
+    sources = (ROOT / "client").rglob("*.py")
+    assert [path for path in sources if "getLogger(__name__)" in path.read_text("utf-8")] == []
 
 
 def test_a_module_can_be_loaded_again_by_its_old_path() -> None:

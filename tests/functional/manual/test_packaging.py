@@ -158,6 +158,25 @@ def contents(wheel: Path) -> dict[str, bytes]:
         return {name: archive.read(name) for name in archive.namelist()}
 
 
+def test_a_users_type_checker_knows_the_client_by_both_names(base: Environment, tmp_path: Path) -> None:
+    pytest.importorskip("mypy")
+    (tmp_path / "program.py").write_text(
+        "import facechain.client\n"
+        "from facechain.node.client import NodeClient\n"
+        "same: type[facechain.client.NodeClient] = NodeClient\n"
+        "wrong: int = NodeClient()\n"
+    )
+    options = ("--strict", "--cache-dir", "/dev/null", "--python-executable", base.python)
+    checked = subprocess.run(
+        [sys.executable, "-m", "mypy", *options, "program.py"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert re.findall(r"program.py:(\d): error.*\[(.*)\]", checked.stdout) == [("4", "assignment")]
+
+
 def test_base_install_is_a_validator_without_torch(base: Environment, tmp_path: Path) -> None:
     missing = base.run(
         "python",
