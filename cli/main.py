@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.consensus.base.steps import StepKind, kind_of
+from facechain.consensus.base.steps import Command, Step, StepKind, kind_of
 from facechain.media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
 from facechain.media.system.process_setup import (
     drop_unwritable_output,
@@ -26,7 +26,7 @@ from facechain.media.system.process_setup import (
     replace_unknown_home,
 )
 
-from .errors import ARGUMENTS, ExitCode, advice_of, report
+from .errors import ARGUMENTS, ExitCode, UsageError, advice_of, report
 from .help_pages import IS_BRIEF, use_plain_help
 
 if TYPE_CHECKING:
@@ -131,6 +131,12 @@ Any option can also be set in the environment, as in FACECHAIN_NODE_START_PEERS.
 SPELLINGS: Final = {"anonymise": "anonymize"}
 """Maps alternative spellings, which the help does not list, to command names."""
 
+_GUESSES: Final = {
+    **dict.fromkeys(("block", "blocks", "chain"), "node blocks"),
+    **{name: f"node {name}" for name in ("status", "start", "stop")},
+}
+"""Maps words that people try as commands to the commands that they probably mean."""
+
 ON_WINDOWS: Final = (
     "list",
     "fetch",
@@ -174,6 +180,9 @@ class LazyGroup(click.Group):
         Raises UnsupportedSystemError for a command that cannot run on this operating system.
         """
         name = SPELLINGS.get(args[0], args[0])
+        if name in _GUESSES and not ctx.resilient_parsing:
+            meant = Command(f"facechain {_GUESSES[name]}")
+            raise UsageError(f"No such command {name!r}", advice=Step("run ", meant))
         if not (ctx.resilient_parsing or IS_POSIX) and name in COMMANDS and name not in ON_WINDOWS:
             advice = f"run it in WSL; only these commands run natively on Windows: {', '.join(ON_WINDOWS)}"
             raise UnsupportedSystemError(f"'facechain {name}'", advice=advice)

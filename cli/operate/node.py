@@ -25,6 +25,7 @@ from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .api_token_commands import token
 from .hidden_images import picture
+from .node_blocks import blocks
 from .node_status_and_stop import status, stop
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ def node() -> None:
 
 
 node.add_command(status)
+node.add_command(blocks)
 node.add_command(stop)
 node.add_command(token)
 node.add_command(picture)

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, is_default, json_option
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import emit, facts, say
 from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
+from facechain.cli.output_formatting.blocks import STATUS_COLUMNS, block_table
 from facechain.cli.terminal_text import next_lines
 from facechain.client.base.errors import UnreachableError
 from facechain.client.base.node_url import without_credentials
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
 
 STOP_SECONDS = 60.0
-NEWEST_BLOCKS = 10
 
 
 @click.command(
@@ -36,12 +36,12 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     tip, a mining key without the producer role and missing files only produce warnings.
     """
     from facechain.client.base.api_tokens import ask_node
-    from facechain.client.base.newest_blocks import newest_blocks
+    from facechain.client.base.newest_blocks import NEWEST_BLOCKS, newest_blocks
     from facechain.node.maintenance.doctor_status_checks import examine_miner, examine_status
     from facechain.node.settings.last_start import is_own_api
 
     if is_default("api"):
-        _check_running(data_dir)
+        check_running(data_dir)
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
     if verbose:
         content["newest_blocks"] = ask_node(
@@ -56,7 +56,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
         *facts([("node", without_credentials(api)), *_status_rows(content)]),
         *(line for found, advice in problems for line in (f"problem: {found}", *next_lines(advice))),
         *(line for item in warnings for line in (f"warning: {item.found}", *next_lines(item.advice))),
-        *(_block_lines(content["newest_blocks"]) if verbose else ()),
+        *(("", *block_table(content["newest_blocks"], STATUS_COLUMNS)) if verbose else ()),
     ]
     emit(
         {**content, "api": without_credentials(api), "problems": problems_json}, as_json=as_json, lines=lines
@@ -64,7 +64,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     return ExitCode.FAILED if problems else ExitCode.OK
 
 
-def _check_running(data_dir: DataDir) -> None:
+def check_running(data_dir: DataDir) -> None:
     """Raise UnreachableError if the node of this data directory is not running.
 
     Its address must not be queried then, because another node may be using it by now.
@@ -103,23 +103,6 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
             )
         )
     return problems
-
-
-def _block_lines(blocks: list[dict[str, Any]]) -> list[str]:
-    rows = [
-        (
-            item["height"],
-            item["nonce"],
-            "pruned" if item["pruned"] else item["images"],
-            item["hash"],
-            item["producer"] if item["height"] else "genesis",
-        )
-        for item in blocks
-    ]
-    return [
-        "",
-        *columns(("HEIGHT", "NONCE", "IMAGES", "HASH", "MINER"), [tuple(map(str, row)) for row in rows]),
-    ]
 
 
 def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:

@@ -1,17 +1,59 @@
-"""Asks a node for its newest blocks, as `facechain node status --verbose` lists them."""
+"""Asks a node for its newest blocks, as `facechain node blocks` and `facechain node status --verbose` list them."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
+
+from .responses import Fields
 
 if TYPE_CHECKING:
     from .low_level_client import NodeApi
+    from .responses import BlockName
+
+NEWEST_BLOCKS: Final = 10
 
 
 async def newest_blocks(client: NodeApi, count: int) -> list[dict[str, Any]]:
-    """Return the JSON summaries of up to `count` blocks, newest first, each with its nonce."""
-    blocks: list[dict[str, Any]] = (await client.get("/v1/blocks", {"limit": str(count)}))["blocks"]
-    for block in blocks:
-        if "nonce" not in block:  # a node of release 0.9.0 or an earlier one
-            block["nonce"] = (await client.get(f"/v1/blocks/{block['hash']}"))["nonce"]
-    return blocks
+    """Return the JSON summaries of up to `count` blocks, newest first, each with its nonce.
+
+    Raises:
+        AnswerError: the response is not a list of blocks.
+    """
+    answer = Fields.of("blocks", await client.get("/v1/blocks", {"limit": str(count)}))
+    return [await _summary(client, fields) for fields in answer.objects("blocks")]
+
+
+async def _summary(client: NodeApi, fields: Fields) -> dict[str, Any]:
+    block_hash = fields.hash("hash")
+    # The list of a node of release 0.9.0 or an earlier one has no nonces.
+    mined = (
+        Fields.of("block", (await client.block(block_hash)).content) if fields.is_null("nonce") else fields
+    )
+    return {
+        **fields.content,
+        **{name: fields.number(name) for name in ("height", "time_ms", "images")},
+        "hash": block_hash.hex(),
+        "producer": fields.hash("producer").hex(),
+        "pruned": fields.flag("pruned"),
+        "nonce": mined.number("nonce"),
+    }
+
+
+async def newest_blocks_with_finality(client: NodeApi, count: int) -> list[dict[str, Any]]:
+    """Return the result of `newest_blocks`, where `final` says whether the node reports each block as final."""
+    checkpoint = await client.checkpoint()
+    return [
+        {**block, "final": is_final(block["height"], bytes.fromhex(block["hash"]), checkpoint)}
+        for block in await newest_blocks(client, count)
+    ]
+
+
+def is_final(height: int, block_hash: bytes, checkpoint: BlockName | None) -> bool:
+    """Return whether a checkpoint covers a block of the node's active chain.
+
+    Read the checkpoint before the block. Otherwise the node may replace the block in between, and then make its
+    replacement final.
+    """
+    if checkpoint is None:
+        return False
+    return height < checkpoint.height or block_hash == checkpoint.hash
