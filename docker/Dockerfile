@@ -59,7 +59,7 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
 ENTRYPOINT ["facechain"]
 CMD ["node", "start"]
 
-# To reach a GPU, install the NVIDIA Container Toolkit on the host and add --gpus all to docker run (docs/producer.md).
+# To reach a GPU, install the NVIDIA Container Toolkit on the host and add --gpus all to docker run (docs/clusters.md).
 # Mining on a GPU needs the C compiler, with which Triton builds its launcher.
 FROM runtime AS producer
 # hadolint ignore=DL3008 # Debian removes superseded versions, so a pinned one would break the build

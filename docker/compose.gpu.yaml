@@ -1,6 +1,6 @@
 # Generates the faces of compose.yaml on an NVIDIA GPU. The host needs the driver and the NVIDIA Container Toolkit.
 #   docker compose -f docker/compose.yaml -f docker/compose.gpu.yaml up --build --wait
-# This has not been tried with a real GPU (docs/producer.md).
+# This has not been tried with a real GPU (docs/clusters.md).
 
 services:
   faces:

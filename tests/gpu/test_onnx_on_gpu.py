@@ -1,4 +1,4 @@
-"""ONNX generators on a real GPU. They need ONNX Runtime's GPU package (docs/producer.md), and fail without it."""
+"""ONNX generators on a real GPU. They need ONNX Runtime's GPU package (docs/clusters.md), and fail without it."""
 
 import numpy as np
 import pytest

@@ -4,7 +4,6 @@ How a page is read:
 
 - A `sh` block is typed into the shell. If "In a second terminal" (or a third) introduces it, it keeps running.
 - The `text` block after it has lines that the commands must print, in that order. `…` stands for any text.
-- A step with `marks_every_cut` must print nothing else, except where the block has a line with only `…`.
 - The exit code is 0, unless the page names another one before the next `sh` block.
 - A command with `…` in it is copied from the output of an earlier command.
 - `LINK` stands for the newest link to a batch when the page first uses it.
@@ -43,7 +42,6 @@ class Step:
     keeps_running: bool = False
     shown: str = ""
     exit_code: int = 0
-    marks_every_cut: bool = False
 
 
 def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[Step]:
@@ -85,14 +83,6 @@ def find(lines: str, output: str) -> re.Match[str] | None:
     return re.search(r"(?s:.*?)".join(patterns), output, re.MULTILINE)
 
 
-def is_shown_in_full(lines: str, output: str) -> bool:
-    """Return whether the lines are the whole output, apart from the cuts that they mark with `…`."""
-    patterns = (
-        r"(?:.*\n)*?" if line == "…" else rf"{line_pattern(line)}\n+" for line in lines.splitlines() if line
-    )
-    return re.fullmatch("".join(patterns), output, re.MULTILINE) is not None
-
-
 class Terminal:
     def __init__(self, shell: subprocess.Popen[str], logs: Path) -> None:
         self.shell, self.logs, self.printed, self.count = shell, logs, "", 0
@@ -126,8 +116,6 @@ class Terminal:
         output = log.read_text("utf-8")
         assert exit_code == step.exit_code, f"$ {commands}{output}"
         assert find(step.shown, output), f"$ {commands}{output}\nThe page shows:\n{step.shown}"
-        if step.marks_every_cut:
-            assert is_shown_in_full(step.shown, output), f"$ {commands}{output}\nA cut is not marked with …"
         self.printed += output
         return output
 

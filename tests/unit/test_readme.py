@@ -26,7 +26,7 @@ def test_one_sentence_says_what_facechain_is() -> None:
 
 
 def test_every_exit_code_is_documented() -> None:
-    page = (ROOT / "docs" / "check.md").read_text(encoding="utf-8").partition("\n## Exit codes\n")[2]
+    page = (ROOT / "docs" / "problems.md").read_text(encoding="utf-8").partition("\n## Exit codes\n")[2]
     assert [int(code) for code in re.findall(r"^\| (\d+) \| ", page, re.MULTILINE)] == list(ExitCode)
 
 
@@ -50,3 +50,4 @@ def test_no_example_is_hidden_from_the_test_that_runs_them() -> None:
 
 def test_the_readme_is_short() -> None:
     assert len(README.split()) <= 1_000
+    assert len(README.splitlines()) <= 170

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -11,22 +12,23 @@ from huggingface_hub import try_to_load_from_cache
 from PIL import Image
 
 from facechain.media.faces.detection import yunet
-from support.manual import (
-    OWN_HOST,
-    ROOT,
-    Step,
-    Terminal,
-    find,
-    is_shown_in_full,
-    shell_steps_of,
-    steps_of,
-    terminal,
-)
+from support.manual import OWN_HOST, ROOT, Step, Terminal, find, shell_steps_of, steps_of, terminal
 from support.photographs import YUNET
 from support.programs import needs_program
 from support.warm_start import warm_host
 
 PHOTOS = os.environ.get("FACECHAIN_TEST_PHOTOS", "")
+TEST_NETWORK = (
+    Step("facechain testnet up --nodes 1 --mine --keep\n"),
+    Step("export FACECHAIN_API=… FACECHAIN_DATA_DIR=…\n"),
+)
+TRAINING_SECTION = "From photographs to a published set"
+TINY_SIZES = {
+    "train": "--images 16 --set matching_side=32",
+    "privacy-report": "--generated 8 --no-verifier",
+    "produce": "--count 4 --false-match-rate 0.0001 --holdout-share 0.5",
+}
+"""Options that make the training guide's commands quick, and let the release filter work with 240 faces."""
 
 
 def provide_detector(cache: Path) -> bool:
@@ -87,22 +89,64 @@ def test_mark(tmp_path: Path) -> None:
         follow_and_examine(reader, steps_of("mark"), tmp_path)
 
 
-def test_produce(tmp_path: Path) -> None:
+def test_produce_and_audit(tmp_path: Path) -> None:
+    steps = [*TEST_NETWORK, *shell_steps_of("producer", "Register your first batch")]
+    for section in ("Audit", "Regenerate an image", "Edited copies"):
+        steps += shell_steps_of("check", section)
     with terminal(tmp_path, is_warm=True) as reader:
-        follow_and_examine(reader, shell_steps_of("producer"), tmp_path)
+        follow_and_examine(reader, steps, tmp_path)
+
+
+def follow_training_guide(reader: Terminal, steps: list[Step]) -> None:
+    """Follow the steps with quick blocks, and give the colleague a data directory of their own."""
+    reader.follow(Step("ip link set lo up\n"))
+    reader.type("export FACECHAIN_NETWORK_INIT_PRESET=test FACECHAIN_PASSPHRASE=sesame")
+    for step in steps:
+        if step.commands.startswith("facechain fetch"):
+            reader.type("export FACECHAIN_DATA_DIR=~/colleague")
+        reader.follow(step)
+
+
+def at_tiny_size(step: Step) -> Step:
+    options = TINY_SIZES.get(step.commands.split()[1], "")
+    return replace(step, commands=f"{step.commands.rstrip()} {options}\n")
+
+
+def test_training_guide_crops_photographs(tmp_path: Path) -> None:
+    """The reader's photographs are portraits with a border."""
+    if not provide_detector(tmp_path / "hub"):
+        pytest.skip("FACECHAIN_TEST_YUNET does not name YuNet's file")
+    crop = shell_steps_of("training", TRAINING_SECTION)[0]
+    with terminal(tmp_path, is_warm=True) as reader:
+        reader.follow(Step("facechain generate --variety studio --count 4 --border --seed a --out photos\n"))
+        printed = reader.follow(crop)
+    assert re.search(r"^crops +[1-4]$", printed, re.MULTILINE), printed
+    assert (tmp_path / "faces/contact-sheet.html").exists()
+
+
+@pytest.mark.netns
+def test_training_guide_publishes_a_set(tmp_path: Path) -> None:
+    """Generated faces take the place of the crops."""
+    crop, *steps = shell_steps_of("training", TRAINING_SECTION)
+    assert crop.commands == "facechain crop photos --out faces\n"
+    faces = Step("facechain generate --generator celeba-32 --count 240 --size 64 --seed lab --out faces\n")
+    with terminal(tmp_path, *OWN_HOST) as reader:
+        follow_training_guide(reader, [faces, *map(at_tiny_size, steps)])
+    assert len(list(tmp_path.glob("theirs/images/*.png"))) == 4
+    trained, fetched = (tmp_path / folder / "generator.safetensors" for folder in ("run", "theirs"))
+    assert fetched.read_bytes() == trained.read_bytes()
 
 
 @pytest.mark.skipif(
     not (PHOTOS and YUNET), reason="FACECHAIN_TEST_PHOTOS and FACECHAIN_TEST_YUNET are not both set"
 )
+@pytest.mark.netns
 @pytest.mark.timeout(3600)
-def test_produce_from_own_photographs(tmp_path: Path) -> None:
+def test_training_guide_on_real_photographs(tmp_path: Path) -> None:
     provide_detector(tmp_path / "hub")
-    with terminal(tmp_path) as reader:
-        reader.follow(Step(f"ln -s '{Path(PHOTOS).resolve()}' photos\n"))
-        start_network = shell_steps_of("producer")[:2]
-        for step in (*start_network, *shell_steps_of("training-privacy")):
-            reader.follow(step)
+    (tmp_path / "photos").symlink_to(Path(PHOTOS).resolve())
+    with terminal(tmp_path, *OWN_HOST) as reader:
+        follow_training_guide(reader, shell_steps_of("training", TRAINING_SECTION))
 
 
 def test_anonymize(tmp_path: Path) -> None:
@@ -121,7 +165,9 @@ def test_anonymize(tmp_path: Path) -> None:
 
 
 def test_readme(tmp_path: Path) -> None:
-    steps = [replace(step, marks_every_cut=True) for step in steps_of("README", ROOT)]
+    steps = steps_of("README", ROOT)
+    (join,) = (step for step in steps if step.keeps_running)
+    join.shown = "… connected to 127.0.0.1:…"
     with terminal(tmp_path) as reader:
         follow_and_examine(reader, steps, tmp_path)
     assert len(list(tmp_path.glob("test-people/images/*.png"))) == 24
@@ -134,13 +180,3 @@ def test_a_line_that_was_not_printed_is_noticed() -> None:
     assert not find("peers 2\n", output)
     assert not find("height 1\n", output)
     assert not find("peers 1\nheight …\n", output)
-
-
-def test_a_cut_that_is_not_marked_is_noticed() -> None:
-    output = "PUBLISHED: 4 images\nwarning: no seed was\n  registered\nlink http://node/1\n"
-    assert is_shown_in_full("PUBLISHED: 4 images\n…\nlink …\n", output)
-    assert is_shown_in_full("PUBLISHED: 4 images\nwarning: …\nlink …\n", output)
-    assert not is_shown_in_full("PUBLISHED: 4 images\nlink …\n", output)
-    assert not is_shown_in_full("PUBLISHED: 4 images\nwarning: …\n", output)
-    assert not is_shown_in_full("link …\n", output)
-    assert not is_shown_in_full("", output)

@@ -203,7 +203,7 @@ def test_the_nightly_backup_keeps_two_copies_and_never_loses_the_latest(tmp_path
 
 def test_the_manuals_backup_works_again_on_the_same_day(tmp_path):
     fill_store(tmp_path / "facechain/store")
-    (step,) = (step for step in shell_steps_of("single-server") if "db backup" in step.commands)
+    (step,) = (step for step in shell_steps_of("recovery") if "db backup" in step.commands)
     variables = Unit("facechain-backup", tmp_path).variables | {"HOME": str(tmp_path)}
     for time in ("10:00:00", "10:00:01"):
         shell = f'PATH={warm_facechain().parent}:$PATH; date() {{ command date -d {time} "$@"; }}\n'

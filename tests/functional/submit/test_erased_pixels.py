@@ -16,7 +16,7 @@ from facechain.node.keys.keystore import Keystore
 from support.chain import STRANGER, keys
 from support.lab import TRUST, Lab
 
-GUIDE = Path(__file__).parents[3] / "docs" / "submit.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "removal.md"
 BARRED = "this key can never publish those pixels again"
 
 
@@ -55,7 +55,7 @@ def test_the_guide_publishes_cleaned_images_after_an_erasure(lab, capsys, monkey
     assert "never publish the same pixels" in lab.first["warnings"][0]
     assert mistakes(lab, "cleaned") == ""
     monkeypatch.setenv("FACECHAIN_PASSPHRASE", "a long passphrase")
-    section = GUIDE.read_text("utf-8").partition("### If only the metadata must go")[2].partition("###")[0]
+    section = GUIDE.read_text("utf-8").partition("## If only the metadata must go")[2].partition("##")[0]
     erase, *others = re.findall(
         r"^ +facechain (.*)$", section.replace("LINK", lab.first["link"]), re.MULTILINE
     )
