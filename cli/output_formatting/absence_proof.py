@@ -9,7 +9,7 @@ from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.display import date_text
 from facechain.media.verdict.sentence_formatting import sentence
 
-from .answer import USUAL_STEPS, Answer, remedy
+from .answer import USUAL_STEPS, Answer, explain_other_network, remedy
 from .audit import checks_json, reasons_json
 from .evidence_checks import verdict_lines
 
@@ -43,10 +43,11 @@ def absence_text(absence: JudgedAbsence) -> str:
 def absence_answer(found: JudgedAbsence, *, is_trusted: bool) -> Answer:
     """Return the answer about a checked proof that an image is not registered."""
     as_of = f"The proof is as of {date_text(found.time_ms)}. It does not cover later registrations."
-    return Answer(
+    answer = Answer(
         result=found.result,
         headline=absence_text(found),
         notes=[*(sentence(reason.text) for reason in found.reasons), as_of],
         step=remedy(found.reasons, is_trusted=is_trusted) or USUAL_STEPS.get(found.result),
         details=verdict_lines(found.verdict),
     )
+    return explain_other_network(answer, found.other_network)

@@ -19,16 +19,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.cli.common.output import emit_report, facts, say
 from facechain.cli.terminal_text import next_lines
+from facechain.client.auditing.trust.other_network import confirm_network_step
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.display import date_text
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
+
+if TYPE_CHECKING:
+    from facechain.consensus.audit.judgement import OtherNetwork
 
 Row: TypeAlias = tuple[str, object]
 
@@ -143,6 +147,16 @@ def cut_off_lines(warning: str | None) -> list[str]:
 def offline_line(as_of_ms: int) -> str:
     """Return the line that says what a proof file cannot know."""
     return f"The proof is as of {date_text(as_of_ms)}. It does not cover later withdrawals."
+
+
+def explain_other_network(
+    answer: Answer, networks: OtherNetwork | None, *, trust_option: str = "--trust-network"
+) -> Answer:
+    """Add the cause and the advice to the answer about a proof that failed only for being from another network."""
+    if networks is None:
+        return answer
+    note = f"The proof is not damaged. It {networks.text}."
+    return replace(answer, notes=[note, *answer.notes], step=confirm_network_step(trust_option))
 
 
 def remedy(

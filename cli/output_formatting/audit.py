@@ -28,6 +28,7 @@ from .answer import (
     Answer,
     Row,
     cut_off_lines,
+    explain_other_network,
     offline_line,
     remedy,
 )
@@ -346,7 +347,7 @@ def audit_answer(
             *_file_row(audit, provenance),
             *_trust_anchor_row(claim.judged),
         ]
-    return Answer(
+    answer = Answer(
         result=audit.result,
         headline=first,
         notes=[
@@ -363,6 +364,8 @@ def audit_answer(
             *(() if claim is None else verdict_lines(claim.verdict)),
         ],
     )
+    networks = None if claim is None or claim.judged is None else claim.judged.other_network
+    return explain_other_network(answer, networks, trust_option=trust_option)
 
 
 def other_image_answer(verdict: Verdict, detect: Command) -> Answer | None:
@@ -439,8 +442,13 @@ def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
     """Yield a line that says in which regions the audited image differs from the registered image that it resembles."""
     if comparison is None:
         yield "not compared with the registered image: the node does not have that file"
+    elif comparison.outcome == "different":
+        yield "compared with the registered image, the content is different"
     elif not comparison.regions:
-        yield "compared with the registered image: no region differs"
+        is_resized = comparison.image_size != comparison.reference_size
+        is_moved = is_resized or comparison.is_mirrored or abs(comparison.rotation_degrees) >= 1
+        change = "once the two are aligned, any further change" if is_moved else "the change"
+        yield f"its pixels differ from the registered image's, but {change} is too small or too even to locate"
     else:
         boxes = (region.image for region in comparison.regions)
         places = "; ".join(f"{box.width}x{box.height} at ({box.left}, {box.top})" for box in boxes)
@@ -452,6 +460,8 @@ def _match_lines(audit: Audit) -> Iterator[str]:
         return
     if not match.lacks_detail:
         yield from map(sentence, comparison_lines(match.comparison))
+    if match.distance == 0:
+        yield "Distance 0 means that the perceptual hashes are equal, not the pixels."
     if not match.is_confirmed:
         yield from _false_match_lines(audit.lookup, match)
     yield "The details below describe the registered image."

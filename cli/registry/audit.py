@@ -43,10 +43,12 @@ from facechain.client.auditing.data_set.subjects import (
     FoundBatch,
     ImageSubject,
     SetSubject,
+    is_block_hash,
 )
 from facechain.client.auditing.image.audit import Audit, with_cut_off
 from facechain.client.base.errors import UnreachableError
 from facechain.consensus.base.steps import Step
+from facechain.media.verdict.sentence_formatting import sentence
 
 from .audit_many import STANDARD_INPUT, SubjectList, audit_list, read_subjects
 from .audit_run import ONE_PROOF_ONLY, AuditRun, open_results
@@ -212,13 +214,18 @@ def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
     source = str(image.source)
     look_up = image_look_up(source, trusted, trust_store)
 
-    async def check(client: NodeApi) -> Audit:
+    async def check(client: NodeApi) -> tuple[Audit, bool]:
         found = await with_cut_off(client, await look_up(client), trust_store)
-        return await regenerate_one(client, found, run.policy)
+        return await regenerate_one(client, found, run.policy), await is_block_hash(client, found)
 
-    found = run.ask(check)
+    found, is_block = run.ask(check)
     run.save_proof(found)
     answer = audit_answer(found, detect=run.commands.detect(source))
+    if is_block:
+        note, step = run.commands.about_block(found.digest)
+        answer = replace(answer, notes=[sentence(note), *answer.notes], step=step)
+        if run.as_json:
+            say(f"note: {note}; {step}")
     answer.emit(audit_json(found), as_json=run.as_json, verbose=run.verbose)
     return answer.exit_code
 
@@ -230,9 +237,9 @@ def _audit_one_set(run: AuditRun, subject: SetSubject) -> int:
 
 
 def _mention_fetched_batches(run: AuditRun, arguments: Sequence[str]) -> None:
-    """Name the command that checks images which this network does not know, if a fetched batch has them."""
+    """Name the command that checks images which the audit could not confirm, if a fetched batch has them."""
     if commands := run.verify_commands(arguments, is_node_gone=False):
         say(
-            "note: a batch that you fetched from another network contains matching images. Its proof does not "
+            "note: a batch that you fetched earlier contains matching images. Its proof does not "
             f"cover later withdrawals unless you fetch the batch again. To check the images, run {commands}"
         )

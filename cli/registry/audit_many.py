@@ -21,6 +21,7 @@ from facechain.client.auditing.data_set.subjects import (
     ImageSubject,
     SetSubject,
     Subject,
+    is_block_hash,
     listed_subject,
 )
 
@@ -117,6 +118,8 @@ def _audit_images(run: AuditRun, given: Sequence[Path | str], output: AuditOutpu
                 batch = await run.resolver.batch_instead_of(client, item.audit, list_length=len(given))
                 if batch is None:
                     output.add_single(item)
+                    if item.audit and await is_block_hash(client, item.audit, list_length=len(given)):
+                        say_note("; ".join(run.commands.about_block(item.audit.digest)))
                 else:
                     batches.append(FoundBatch(batch=batch))
                 done += 1

@@ -131,15 +131,26 @@ class NextCommands:
     def detect(self, image: str) -> Command:
         """Return the command that looks for the marks of an image's file. For a hash, it has a placeholder."""
         file = _argument(Path(image)) if hash_unless_file(image) is None else "FILE"
-        api = ["--api", without_credentials(self.api)] if self.api is not None and is_typed("api") else []
-        return _command("detect", file, *api, *self._options())
+        return _command("detect", file, *self._typed_api(), *self._options())
+
+    def about_block(self, block_hash: bytes) -> tuple[str, Step]:
+        """Return a note on a block's hash that was audited as an image's, and the step that shows the block."""
+        command = _command("node", "blocks", block_hash.hex(), *self._typed_api(), *self._typed_data_dir())
+        note = "according to the node, this is the hash of a block, not of an image"
+        return note, Step("to see that block, run ", command)
+
+    def _typed_api(self) -> list[str]:
+        return ["--api", without_credentials(self.api)] if self.api is not None and is_typed("api") else []
+
+    def _typed_data_dir(self) -> list[str]:
+        return ["--data-dir", str(self.data_dir.root)] if is_typed("data_dir") else []
 
     def _options(self, source: BatchSource | None = None) -> list[str]:
         network = self.trust_network
         if network is None and source is not None and source.network and not source.is_from_link:
             network = source.network.hex()
         options = [] if network is None else ["--trust-network", network]
-        return [*options, "--data-dir", str(self.data_dir.root)] if is_typed("data_dir") else options
+        return [*options, *self._typed_data_dir()]
 
     def _unused(self, name: str, suffix: str = "") -> str:
         """Return a name that nothing in the current folder has, and that no earlier suggestion uses."""

@@ -11,10 +11,12 @@ Source: ``docs/check.md``, section "Audit".
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
+from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.short_repr import short_repr
+from facechain.consensus.params import read_known_genesis
 
 from .audit_headlines import (
     Resemblance,
@@ -59,6 +61,37 @@ __all__ = [
 ]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OtherNetwork:
+    """The two networks of a proof whose only fault is that the auditor trusts another network."""
+
+    trusted: bytes
+    named: bytes
+    """The id of the network whose genesis the proof contains."""
+
+    @property
+    def text(self) -> str:
+        """The end of a sentence that begins with the proof's name."""
+        return f"comes from network {self.named.hex()}, but you trust network {self.trusted.hex()}"
+
+
+def other_network(
+    genesis: bytes, trusted: bytes | None, passes_on: Callable[[bytes], bool]
+) -> OtherNetwork | None:
+    """Find out whether a proof failed only because it is from another network than the `trusted` one.
+
+    `genesis` is the encoded genesis in the proof. `passes_on` verifies the proof for the network with a given id.
+    Return None for a proof that is from the trusted network, or that is damaged.
+    """
+    try:
+        named = read_known_genesis(genesis).network_id
+        if trusted is None or named == trusted or not passes_on(named):
+            return None
+    except ConsensusError:
+        return None
+    return OtherNetwork(trusted=trusted, named=named)
+
+
 @short_repr("result", "voucher", "reasons")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedClaim:
@@ -78,6 +111,8 @@ class JudgedClaim:
     """Problems with this registration, for example that it was withdrawn or its author's key was compromised."""
     seen: SeenLink | None
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
+    other_network: OtherNetwork | None = None
+    """Set if the proof failed only because the auditor trusts another network."""
 
     @property
     def provenance(self) -> Provenance | None:
@@ -281,6 +316,11 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
             as_of_ms=anchor.header.time_ms,
             reasons=(Reason(cause=Cause.LAYER_FAILED, severity=Severity.BAD, text=text),),
             seen=own.seen,
+            other_network=other_network(
+                evidence.genesis,
+                own.network_id,
+                lambda named: verify_evidence(evidence, network_id=named, subject=subject).is_verified,
+            ),
         )
     provenance, placed = read_provenance(evidence), place_evidence(evidence, own, _proven_blocks(evidence))
     reasons = (*reasons_of(provenance), *placed.reasons)

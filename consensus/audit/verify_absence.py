@@ -25,6 +25,7 @@ from .chain_choice import Placement, TrustAnchorKind, TrustAnchors, headers_to_c
 from .checkpoint_chain import SeenLink
 from .combine_registrations import Result
 from .evidence_verification import CheckOutcome, Status, Verdict, walk_layers
+from .judgement import OtherNetwork, other_network
 from .proof_part_checks import (
     check_after_genesis,
     check_bits,
@@ -70,6 +71,8 @@ class JudgedAbsence:
     """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
     reasons: tuple[Reason, ...] = ()
     """The reasons why the chain could not be confirmed or, if it was confirmed, any caveats."""
+    other_network: OtherNetwork | None = None
+    """Set if the proof failed only because the auditor trusts another network."""
 
     def for_bare_hash(self) -> JudgedAbsence:
         """Return the result as it applies when the user supplied a hash instead of an image.
@@ -89,6 +92,11 @@ def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | N
     `own` is what the auditor already trusts about the chain, such as its own block headers. If ``pixel_hash``
     is given, the proof must be about that hash. A bad proof gives FAILED, not an exception.
     """
+
+    def passes_on(network_id: bytes) -> bool:
+        checks = _AbsenceChecks(file, TrustAnchors(network_id=network_id), pixel_hash)
+        return walk_layers(checks, _LAYERS).is_verified
+
     anchor, headers = file.anchor, headers_to_check(file, own)
     verdict = walk_layers(_AbsenceChecks(file, replace(own, headers=headers), pixel_hash), _LAYERS)
     failure = verdict.failure
@@ -115,6 +123,7 @@ def judge_absence(file: AbsenceFile, own: TrustAnchors, *, pixel_hash: bytes | N
         voucher=placed.voucher,
         seen=placed.seen,
         reasons=placed.reasons,
+        other_network=other_network(file.genesis, own.network_id, passes_on),
     )
 
 

@@ -14,6 +14,7 @@ from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.auditing.image.proof_files import NoProof, Proof
 from facechain.client.auditing.image.registration_evidence import genesis_of
 from facechain.client.auditing.trust.header_chain import read_headers
+from facechain.client.auditing.trust.other_network import other_network_error
 from facechain.client.base.errors import CheckFailedError, ClientError, UsageError
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.consensus.audit.batch_evidence import (
@@ -26,7 +27,7 @@ from facechain.consensus.audit.batch_evidence import (
 )
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL, version_key
 from facechain.consensus.audit.combine_registrations import Result, result_of
-from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.audit.judgement import TrustAnchors, other_network
 from facechain.consensus.base.errors import ConsensusError, DecodeError
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import Stage
@@ -132,6 +133,13 @@ def _verified(name: str, evidence: BatchEvidence, own: TrustAnchors) -> Register
     try:
         return verify_batch(evidence, own)
     except ConsensusError as error:
+        networks = other_network(
+            evidence.parts[0].evidence.genesis,
+            own.network_id,
+            lambda named: bool(verify_batch(evidence, TrustAnchors(network_id=named))),
+        )
+        if networks is not None:
+            raise other_network_error(name, networks) from error
         raise CheckFailedError(f"{name} is not valid: {error.message}") from error
 
 

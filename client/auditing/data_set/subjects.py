@@ -92,6 +92,22 @@ def listed_subject(line: str) -> ImageSubject | DataSetSubject:
     return image
 
 
+async def is_block_hash(client: NodeApi, audit: Audit, *, list_length: int = 1) -> bool:
+    """Return whether the node has a block with the hash that `audit` did not find among the images.
+
+    This only chooses a hint, so an error counts as no.
+    """
+    if _is_unknown_hash(audit, list_length):
+        with suppress(ClientError):
+            return (await client.block(audit.digest)).hash == audit.digest
+    return False
+
+
+def _is_unknown_hash(audit: Audit, list_length: int) -> bool:
+    """Return whether a bare hash matched no image, and is worth looking up as something else."""
+    return audit.image is None and not audit.claims and list_length <= IDS_MAX
+
+
 def _image(text: str) -> ImageSubject:
     return ImageSubject(source=Path(text) if hash_unless_file(text) is None else text)
 
@@ -203,7 +219,7 @@ class SubjectResolver:
         A list takes the third step this way, because its images are looked up in groups. Return the batch, or None if
         the result of the image audit stands.
         """
-        if audit is None or audit.image is not None or audit.claims or list_length > IDS_MAX:
+        if audit is None or not _is_unknown_hash(audit, list_length):
             return None
         return await self.batch(client, audit.digest)
 

@@ -11,6 +11,7 @@ from facechain.client.base.errors import CheckFailedError, UsageError
 from facechain.consensus.base.renamed import old_keywords
 
 from .header_chain import HeaderChain, read_headers
+from .other_network import other_network_error
 from .untrusted_chain import refuse_conflict
 
 if TYPE_CHECKING:
@@ -118,6 +119,7 @@ def judge_role(
     Raises:
         CheckFailedError: the proof is invalid, or does not cover the height.
     """
+    from facechain.consensus.audit.judgement import other_network
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.role_and_header_files import verify_role_file
     from facechain.consensus.base.errors import ConsensusError
@@ -134,6 +136,11 @@ def judge_role(
         verdict = verify_role_file(file, network_id=trusted, headers=client)
         held = file.proof.held_at(checked_height)
     except ConsensusError as error:
+        networks = other_network(
+            file.genesis, trusted, lambda named: bool(verify_role_file(file, network_id=named))
+        )
+        if networks is not None:
+            raise other_network_error("the role proof", networks) from error
         raise CheckFailedError(f"the role proof is not valid: {error.message}") from error
     return JudgedRole(
         file=file,

@@ -108,6 +108,69 @@ def test_altered(net, expect):
     expect("altered", "audit copies/a.jpg", "detect copies/a.jpg", "audit copies")
 
 
+def test_one_changed_pixel_is_said_to_differ(net):
+    image = Image.open("faces/a.png").convert("RGB")
+    red, green, blue = image.getpixel((9, 9))
+    image.putpixel((9, 9), (red ^ 1, green, blue))
+    image.save("changed.png")
+    code, text = net.run("audit changed.png")
+    assert code == 2
+    assert "Its pixels differ from the registered image's, but the change is too small" in text
+    assert "Distance 0 means that the perceptual hashes are equal, not the pixels." in text
+
+
+@pytest.mark.parametrize("more", ["", "--json", "ab" * 32])
+def test_hash_of_a_block_leads_to_the_command_that_shows_it(net, more):
+    block = net.node.block_hash(1).hex()
+    code, text = net.run(f"audit {block} {more}")
+    assert code == 1
+    assert "this is the hash of a block" in text
+    (command,) = re.findall(r"`facechain (node blocks.*?)`", text)
+    assert net.json(command)["hash"] == block
+    assert "of a block" not in net.run(f"audit {'cd' * 32} {more}")[1]
+
+
+def test_batch_fetched_from_the_same_network_is_not_said_to_be_from_another(net):
+    link = f"{net.node.url}/statement/{net.batch}?network={net.node.genesis.network_id.hex()}"
+    net.run(f"fetch {link} --out theirs --data-dir reader")
+    code, text = net.run(
+        f"audit {min(Path('theirs/images').iterdir())} --api {net.node.url} --data-dir reader"
+    )
+    assert code == 8
+    assert "a batch that you fetched earlier" in text
+    assert "another network" not in text
+
+
+@pytest.mark.parametrize(
+    "save, check",
+    [
+        ("audit BATCH --proof p.fcproof", "verify faces p.fcproof"),
+        ("audit faces/a.png --proof p.fcproof", "verify faces/a.png p.fcproof"),
+        ("audit other.png --proof p.fcproof", "verify other.png p.fcproof"),
+        (f"role prove {LAB.public.hex()} submitter --out p.fcproof", "verify p.fcproof"),
+    ],
+    ids=["batch", "image", "absence", "role"],
+)
+def test_sound_proof_of_another_network_names_both_ids(net, save, check):
+    saved, text = net.run(save.replace("BATCH", net.batch))
+    assert saved in {0, 1}, text
+    theirs, ours = net.node.genesis.network_id.hex(), "ab" * 32
+    code, text = net.run(f"{check} --trust-network {ours}")
+    text = " ".join(text.split())
+    assert code == 2
+    assert f"comes from network {theirs}, but you trust network {ours}" in text
+    assert "ask the author to confirm their network's id, and repeat the command with --trust-network" in text
+
+    signature = bytes.fromhex(net.get(f"blocks/{net.node.node.chain.tree.tip.height}")["seal"])
+    proof = Path("p.fcproof").read_bytes()
+    assert signature in proof
+    Path("p.fcproof").write_bytes(proof.replace(signature, signature[::-1]))
+    code, text = net.run(f"{check} --trust-network {ours}")
+    assert code == 2
+    assert "not valid" in text
+    assert "ask the author" not in text
+
+
 def test_withdrawn(net, expect):
     net.run(f"fetch {net.batch} --out fetched")
     net.json(f"retract faces/a.png --reason mistake {SIGN}")
