@@ -593,11 +593,20 @@ class Node:
             sole_producer=self._is_sole_producer,
             mined_recent_blocks=self._has_mined_recent_blocks,
             recent_peers=len(self._recent_peers.keys),
+            following_peers=self._count_following_peers(),
             witness=None if self._witness is None else self._witness.status,
             hash_rate=0.0
             if self.workers is None or self._key_without_role
             else self.workers.hashes_per_second,
             mining_failure=None if self.workers is None else self.workers.backend_failure,
+        )
+
+    def _count_following_peers(self) -> int:
+        """Count the peers whose best known block is on the active chain, and that have claimed no higher one."""
+        known = ((link, self.hub.sync.chain_of(link.id)[1]) for link in self.hub.links.values())
+        return sum(
+            best is not None and best.height >= link.claimed_height and self.chain.tree.is_active(best)
+            for link, best in known
         )
 
     def store_trouble(self) -> StoreFailure | None:

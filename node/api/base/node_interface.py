@@ -115,6 +115,8 @@ class RuntimeStatus:
     """Whether this node is mining, and no other key that may still mine has signed one of the recent blocks."""
     recent_peers: int = 0
     """How many nodes were connected in the last days while this one mined."""
+    following_peers: int = 0
+    """How many connected peers have reported a block of this node's active chain as their newest."""
     witness: dict[str, str] | None = None
     """The last report of the witness in this node's process, or None if the node has none."""
     may_mine: bool = True
