@@ -14,13 +14,17 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.common.options import LongNameOption, examples, file_option, folder_option, json_option
-from facechain.cli.common.output import columns, emit, say
-from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
+from facechain.cli.common.output import columns, emit, say, say_warning
+from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.processes import ProcessId
 from facechain.node.settings.data_dir import default_data_dir
+from facechain.node.settings.value_types import Endpoint
 
 from . import face_producer, status_tables
-from .control_nodes import ANY_PORT, TrialNetwork
+from .control_nodes import ANY_PORT, WITNESS, TrialNetwork
 from .create import UNSET, WALLET_KEYS, is_exported
 from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .fork_detection import branches_of
@@ -34,6 +38,8 @@ if TYPE_CHECKING:
 MAX_NODES: Final = 64
 FOLDER: Final = "facechain-testnet"
 REDRAW_SECONDS: Final = 1.0
+FAILURE_LOG_LINES: Final = 50
+ALL_ADDRESSES: Final = "0.0.0.0"  # noqa: S104 - only if the user asks for it
 
 
 def _root(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> Path:
@@ -63,12 +69,16 @@ def testnet() -> None:
 
 
 @testnet.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--nodes", "--mine", "--produce", "--keep", "--api", "--dir"],
+        "Forks and faults": ["--miners", "--topology", "--degree", "--seed", "--namespaces", "--scenario"],
+    },
     epilog=examples(
         "facechain testnet up --nodes 4 --mine --produce",
-        "facechain testnet up --nodes 4 --mine --keep --json",
+        "facechain testnet up --nodes 4 --mine --keep --json --api 127.0.0.1:7441",
         "facechain testnet up --nodes 8 --miners 2 --topology ring --scenario partition.toml",
-        "sudo facechain testnet up --nodes 8 --miners 2 --namespaces",
-    )
+    ),
 )
 @click.option(
     "--nodes", type=click.IntRange(1, MAX_NODES), default=4, show_default=True, help="Number of nodes."
@@ -107,6 +117,12 @@ def testnet() -> None:
     is_flag=True,
     help="Run each node in its own network namespace, connected by a bridge. Needs root, iproute2 and iptables.",
 )
+@click.option(
+    "--api",
+    metavar="HOST:PORT",
+    help="Fixed address for the first node's API and explorer. The host is a loopback address, or 0.0.0.0 in a "
+    "container.  [default: a free port on 127.0.0.1]",
+)
 @file_option(
     "--scenario",
     help="TOML file with faults to apply, step by step, once all nodes are running.",
@@ -124,6 +140,7 @@ def up(
     degree: int,
     seed: int,
     namespaces: bool,
+    api: str | None = None,
     scenario: Path | None,
     keep: bool,
     root: Path,
@@ -132,7 +149,7 @@ def up(
     """Create a test network, and run its nodes until Ctrl-C.
 
     When the command ends, for whatever reason, the nodes stop and their files are removed. Use --keep to
-    leave them running.
+    leave them running. If the start or a scenario fails, the end of each node's log is printed first.
 
     A scenario is a list of [[step]] tables. Each has an action, `do`, and an optional delay in seconds, `after`.
     The action is "partition" (with `groups`, lists of nodes), "heal", "kill", "restart", "freeze" or "thaw" (the
@@ -140,6 +157,7 @@ def up(
     """
     if miners > nodes:
         raise UsageError(f"--miners {miners} is more than --nodes {nodes}")
+    api = None if api is None else _check_api(api, namespaces=namespaces)
     steps = () if scenario is None else read_scenario(scenario, node_names(nodes))
     if produce:
         face_producer.check_installed()
@@ -158,12 +176,52 @@ def up(
                 seed=seed,
                 namespaces=namespaces,
                 owner=own,
+                api=api,
             )
-            with run_if_killed(facechain_command("testnet", "down", "--dir", str(root))):
+            with (
+                run_if_killed(facechain_command("testnet", "down", "--dir", str(root))),
+                _logs_on_failure(network),
+            ):
                 _run(network, steps, keep=keep, as_json=as_json)
         except BaseException:
             _take_down_if_owned(root, lambda owner: owner == own)
             raise
+
+
+def _check_api(text: str, *, namespaces: bool) -> str:
+    """Return the address that `--api` names. Raise UsageError if a test network cannot use it."""
+    if namespaces:
+        raise UsageError(
+            "--api cannot be used with --namespaces, where each node has an address of its own",
+            advice="leave out one of them",
+        )
+    advice = "write, for example, --api 127.0.0.1:7441"
+    try:
+        address = Endpoint.parse(text)
+    except ValueError:
+        raise UsageError(f"--api must be HOST:PORT, not {text[:80]!r}", advice=advice) from None
+    if address.host == ALL_ADDRESSES:
+        say_warning(f"with --api {address}, anyone who can reach this machine can read the network's data")
+    elif not address.is_loopback:
+        raise UsageError(
+            f"the host in --api must be a loopback address or {ALL_ADDRESSES}, not {address.host}",
+            advice=advice,
+        )
+    return str(address)
+
+
+@contextmanager
+def _logs_on_failure(network: TrialNetwork) -> Iterator[None]:
+    """Print the end of each node's log if the `with` block fails, because the files are about to be removed."""
+    try:
+        yield
+    except Exception:
+        for node in network.nodes:
+            if lines := network.last_lines(node.name, FAILURE_LOG_LINES):
+                say(f"the end of {node.name}'s log:")
+                for line in lines:
+                    say(f"  {line}")
+        raise
 
 
 def _run(network: TrialNetwork, steps: Sequence[ScenarioStep], *, keep: bool, as_json: bool) -> None:
@@ -272,19 +330,24 @@ def kill(*, names: Sequence[str], root: Path) -> None:
         say(f"{name} was killed")
 
 
-@testnet.command(epilog=examples("facechain testnet restart node-2"))
-@click.argument("names", nargs=-1, required=True, metavar="NAME…")
+@testnet.command(epilog=examples("facechain testnet restart node-2", "facechain testnet restart"))
+@click.argument("names", nargs=-1, metavar="[NAME]…")
 @dir_option
 def restart(*, names: Sequence[str], root: Path) -> None:
-    """Restart nodes at the same addresses. Running nodes are shut down first."""
+    """Restart nodes at the same addresses. Running nodes are shut down first.
+
+    Without names, start every node that is not running, for example after a reboot. Either way, the witness and the
+    producer are started too if they are missing.
+    """
     network = _open_with_nodes(root, names)
     with uninterrupted():
-        network.restart(names)
-    say(f"started: {', '.join(names)}")
+        started = network.restart(
+            names or [node.name for node in network.nodes if not network.runs(node.name)]
+        )
+    say(f"started: {', '.join(started)}" if started else "everything is already running")
 
 
 def _open_with_nodes(root: Path, names: Sequence[str]) -> TrialNetwork:
-
     network = TrialNetwork.open(root)
     check_names("test network", names, list(network.record.nodes))
     return network
@@ -294,15 +357,37 @@ def _open_with_nodes(root: Path, names: Sequence[str]) -> TrialNetwork:
 @dir_option
 @json_option
 def status(*, root: Path, as_json: bool) -> None:
-    """Print the nodes and their tips. The exit code is 2 if any node is not running."""
+    """Print the nodes and their tips. The exit code is 2 if any node is not running.
+
+    A missing witness or producer only causes a warning.
+    """
     network = TrialNetwork.open(root)
     views = _show(network, as_json=as_json)
-    silent = [view.node.name for view in views if view.status is None]
+    silent = [view for view in views if view.status is None]
+    try:
+        network.check_hosts()
+    except RefusedError as error:
+        raise CheckFailedError(error.without_advice(), advice=advice_of(error)) from error
+    restart = Command(f"facechain testnet restart --dir {shlex.quote(str(root))}")
+    for name, log in network.missing_clients().items():
+        effect = "no block becomes final" if name == WITNESS else "no new faces arrive"
+        say_warning(Step(f"the {name} is not running, so {effect}; see {log}, and start it with ", restart))
     if silent:
-        raise CheckFailedError(
-            f"test network: no response from {', '.join(silent)}",
-            advice=f"see {network.record.output_file(silent[0])}",
-        )
+        raise _silent_nodes(network, silent, restart)
+
+
+def _silent_nodes(network: TrialNetwork, views: Sequence[NodeSnapshot], restart: Command) -> CheckFailedError:
+    """Return the error for nodes that did not respond. It tells apart those that were killed on purpose."""
+    killed = [view.node.name for view in views if view.was_killed]
+    others = [view.node.name for view in views if not view.was_killed]
+    facts = [f"no response from {', '.join(others)}"] if others else []
+    if killed:
+        facts.append(f"{', '.join(killed)} {'was' if len(killed) == 1 else 'were'} killed")
+    advice: str = Step("start what is not running with ", restart)
+    if others:
+        log = f"see {network.record.output_file(others[0])}"
+        advice = log if all(view.is_running for view in views) else Step(f"{log}, and ", advice)
+    return CheckFailedError(f"test network: {'; '.join(facts)}", advice=advice)
 
 
 @testnet.command(epilog=examples("facechain testnet down"))
@@ -379,7 +464,11 @@ def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeSnapshot, ...]:
     views = network.poll_nodes()
     branches = branches_of(views)
     if as_json:
-        emit(status_tables.as_json(network.record, views, branches), as_json=True, lines=())
+        emit(
+            status_tables.as_json(network.record, views, branches, list(network.missing_clients())),
+            as_json=True,
+            lines=(),
+        )
     elif sys.stdout.isatty():
         from rich.console import Console
 

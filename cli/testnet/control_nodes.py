@@ -7,6 +7,7 @@ change in testnet.json, so that several commands can work on the same network.
 from __future__ import annotations
 
 import asyncio
+import os
 import shutil
 import signal
 import subprocess
@@ -24,7 +25,7 @@ from facechain.media.system.processes import ProcessId, wait_for_end
 from facechain.media.system.signals import posix_signal
 
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
-from .face_producer import producer_arguments
+from .face_producer import has_finished, producer_arguments
 from .fork_detection import Agreement
 from .node_status import NodeSnapshot
 from .placement_and_partitions import LOOPBACK, environment_of
@@ -44,7 +45,7 @@ POLL_SECONDS_MAX: Final = 0.25
 STATUS_SECONDS: Final = 5.0
 """How long to wait for a test node's status. A slower node is shown as not answering."""
 LOG_LINES: Final = 4
-LOG_TAIL_BYTES: Final = 8_192
+LOG_TAIL_BYTES: Final = 2**18
 ANY_PORT: Final = f"{LOOPBACK}:0"
 FACE_PRODUCER: Final = "producer"
 WITNESS: Final = "witness"
@@ -120,11 +121,35 @@ class TrialNetwork:
         """
         self.start([node.name for node in self.nodes if not node.dials])
         self.start([node.name for node in self.nodes if node.dials])
-        if any(node.mines for node in self.nodes):
-            self._start_witness()
-        if self.record.producer_dir.root.exists():
-            arguments = producer_arguments(self.record, str(self.nodes[0].url))
-            self._start_client(FACE_PRODUCER, arguments, self.record.producer_file)
+        self._start_clients()
+
+    def missing_clients(self) -> dict[str, Path]:
+        """Return the log files, by name, of the witness and the producer if they should be running but are not."""
+        for child in self._children.values():
+            has_exited(child)  # reaps it, so that it no longer counts as running
+        record, missing = self.record, {}
+        if any(node.mines for node in self.nodes) and not _runs_in(record.witness, record.wallet.root):
+            missing[WITNESS] = record.witness_file
+        folder = record.producer_dir.root
+        if folder.exists() and not _runs_in(record.producer, folder) and not has_finished(record):
+            missing[FACE_PRODUCER] = record.producer_file
+        return missing
+
+    def _start_clients(self) -> tuple[str, ...]:
+        """Start the missing witness and producer, if the first node is there for them. Return their names."""
+        with self._lock.held():  # so that two commands cannot both start one
+            self.reload()
+            missing = self.missing_clients() if self.runs(self.nodes[0].name) else {}
+            if WITNESS in missing:
+                self._start_witness()
+            if FACE_PRODUCER in missing:
+                arguments = producer_arguments(self.record, str(self.nodes[0].url))
+                self._start_client(FACE_PRODUCER, arguments, self.record.producer_file)
+        return tuple(missing)
+
+    def check_hosts(self) -> None:
+        """Raise RefusedError if the network had namespaces, and they are gone or now belong to another network."""
+        self._site.check()
 
     def _start_witness(self) -> None:
         """Start a process that regularly declares a recent block final, by signing it with the administrator's key.
@@ -146,10 +171,11 @@ class TrialNetwork:
 
         If the network is currently split into groups, the started nodes are cut off from the other groups.
         """
+        self.check_hosts()
         for name in names:
             if self.node(name).peer is None:
                 peer, api = self._site.places(name)
-                self._change(name, peer=peer, api=api)
+                self._change(name, peer=peer, api=self.node(name).api or api)
         for name in names:
             self._spawn(name)
         deadline = time.monotonic() + START_SECONDS
@@ -195,12 +221,17 @@ class TrialNetwork:
 
     def last_words(self, name: str) -> str:
         """Return the last lines of a node's output, which end with its error, joined into one line."""
+        return " | ".join(line.strip() for line in self.last_lines(name, LOG_LINES)) or "it printed nothing"
+
+    def last_lines(self, name: str, count: int) -> list[str]:
+        """Return up to `count` last lines of a node's output, which has its log and any error at its start."""
         try:
-            content = self.record.output_file(name).read_bytes()[-LOG_TAIL_BYTES:]
+            with self.record.output_file(name).open("rb") as file:
+                file.seek(max(file.seek(0, os.SEEK_END) - LOG_TAIL_BYTES, 0))
+                content = file.read()
         except OSError:
-            content = b""
-        lines = [line.strip() for line in content.decode("utf-8", "replace").splitlines() if line.strip()]
-        return " | ".join(lines[-LOG_LINES:]) or "it printed nothing"
+            return []
+        return [line for line in content.decode("utf-8", "replace").splitlines() if line.strip()][-count:]
 
     def _change(self, name: str, **fields: Any) -> None:
         """Update fields of one node in testnet.json, preserving changes that other commands have made."""
@@ -240,6 +271,7 @@ class TrialNetwork:
         self._set_groups(())
 
     def _set_groups(self, groups: tuple[tuple[str, ...], ...]) -> None:
+        self.check_hosts()
         self._update(groups=groups)
         self._site.divide(self.record, [node.name for node in self.nodes if self.runs(node.name)])
 
@@ -248,7 +280,7 @@ class TrialNetwork:
         child, process = self._children.get(name), self.node(name).process
         if child is not None:
             has_exited(child)  # reaps it, so that it no longer counts as running
-        return process is not None and process.runs(str(self.record.data_dir(name).root))
+        return _runs_in(process, self.record.data_dir(name).root)
 
     def poll_nodes(self) -> tuple[NodeSnapshot, ...]:
         """Poll all nodes for their status concurrently. Raises NotFoundError if the network was taken down."""
@@ -266,7 +298,8 @@ class TrialNetwork:
             with suppress(CommandError):
                 async with NodeApi(node.url, request_seconds=STATUS_SECONDS) as client:
                     status = await client.status()
-        return NodeSnapshot(node=node, is_running=is_running, status=status)
+        was_killed = node.process is None and node.peer is not None  # a crash leaves the process recorded
+        return NodeSnapshot(node=node, is_running=is_running, status=status, was_killed=was_killed)
 
     def wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeSnapshot, ...]:
         """Poll the nodes until `until` returns true for their statuses, and return those statuses.
@@ -315,15 +348,22 @@ class TrialNetwork:
 
     def kill(self, name: str) -> None:
         """Kill a node with SIGKILL, to simulate a crash. Its addresses stay recorded for a restart."""
+        self.check_hosts()
         self._end([name], posix_signal("SIGKILL"), KILL_SECONDS)
 
-    def restart(self, names: Sequence[str]) -> None:
-        """Shut the named nodes down if they are running, and start them again at the same addresses."""
+    def restart(self, names: Sequence[str]) -> tuple[str, ...]:
+        """Shut the named nodes down if they are running, and start them again at the same addresses.
+
+        The witness and the producer are started too, if they are missing. Return the names of all that was started.
+        """
+        self.check_hosts()
+        names = tuple(dict.fromkeys(names))
         for name in names:
             self.thaw(name)
         left = self._end(names, signal.SIGTERM, STOP_SECONDS)
         self._end(left, posix_signal("SIGKILL"), KILL_SECONDS)
         self.start(names)
+        return (*names, *self._start_clients())
 
     def freeze(self, name: str) -> None:
         """Suspend a node with SIGSTOP. Its connections stay open, but it does not respond."""
@@ -421,6 +461,10 @@ class TrialNetwork:
 def have_one_tip(views: Sequence[NodeSnapshot]) -> bool:
     """Return whether all nodes answered and have the same tip."""
     return None not in (tips := {view.tip for view in views}) and len(tips) == 1
+
+
+def _runs_in(process: ProcessId | None, data_dir: Path) -> bool:
+    return process is not None and process.runs(str(data_dir))
 
 
 def _describe_node(view: NodeSnapshot) -> str:

@@ -53,13 +53,14 @@ def create_testnet(
     seed: int = 0,
     owner: ProcessId | None = None,
     produces: bool = False,
+    api: str | None = None,
 ) -> NetworkRecord:
     """Create the files of a network of `count` nodes in `root`, without starting it.
 
     The first `miners` nodes are set up to mine, or none if `mines` is False. Each miner has its own key, so
     that mining can go on in both halves when the network is split. The first miner uses the user's own
     producer key. `topology`, `degree` and `seed` choose which nodes connect to which (see `topology.links`).
-    With `produces`, the network gets a producer of faces.
+    With `produces`, the network gets a producer of faces. `api` is the HOST:PORT for the first node's API.
 
     Raises:
         RefusedError: `root` is not empty.
@@ -83,7 +84,7 @@ def create_testnet(
             name: NodeRecord(name=name, mines=name in mining_keys, dials=tuple(dials[name])) for name in names
         },
         owner=owner,
-    )
+    ).changed(names[0], api=api)
     _claim(record)
     _write(record, GenesisDocument.of(genesis), keys, mining_keys)
     _prepare_marking(record, keys[SUBMITTER])

@@ -5,10 +5,13 @@ It has a key and a data directory of its own, so that it never competes with the
 
 from __future__ import annotations
 
+from contextlib import suppress
 from importlib.util import find_spec
+from pathlib import Path
 from typing import Final
 
 from facechain.cli.errors import EXTRAS, RefusedError
+from facechain.consensus.base.exit_codes import ReportedError
 
 from .state_file import NetworkRecord
 
@@ -30,6 +33,19 @@ def check_installed() -> None:
         )
 
 
+def has_finished(record: NetworkRecord) -> bool:
+    """Return whether the producer has delivered all its batches, and so has no reason to run."""
+    with suppress(ImportError, OSError, ReportedError):
+        from facechain.gan.batch.rounds import RoundsFolder
+
+        return RoundsFolder(_batches_folder(record)).delivered() >= BATCHES
+    return False
+
+
+def _batches_folder(record: NetworkRecord) -> Path:
+    return record.producer_dir.root / "batches"
+
+
 def producer_arguments(record: NetworkRecord, api: str) -> list[str]:
     """Return the arguments of the producer's `facechain` command."""
     root = record.producer_dir.root
@@ -46,5 +62,5 @@ def producer_arguments(record: NetworkRecord, api: str) -> list[str]:
             "4",
         ),
         *("--every", f"{EVERY_SECONDS}s", "--batches", str(BATCHES), "--keep", "3"),
-        *("--out", str(root / "batches"), "--key", FACES_KEY, "--data-dir", str(root), "--api", api),
+        *("--out", str(_batches_folder(record)), "--key", FACES_KEY, "--data-dir", str(root), "--api", api),
     ]

@@ -6,6 +6,8 @@ hosts that `simulated_hosts` creates, and removes hosts that earlier networks le
 
 from __future__ import annotations
 
+import os
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -13,7 +15,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.cli.common.output import say
-from facechain.cli.errors import CommandError
+from facechain.cli.errors import CommandError, RefusedError
+from facechain.consensus.base.steps import Command, Step
 
 from .process import uninterrupted
 from .simulated_hosts import Host, Lan, lan_lock, numbers_in_use, require
@@ -33,7 +36,28 @@ class Namespaces:
         if record.lan is None:
             raise ValueError("this test network runs on loopback, not in network namespaces")
         self._lan = Lan(number=record.lan)
+        self._root = record.root
         self._names = list(record.nodes)
+
+    def _is_own(self) -> bool:
+        """Return whether the LAN was created for this network. After a reboot, another one may have its number."""
+        owner = self._lan.owner
+        return bool(owner) and os.path.realpath(str(owner)) == os.path.realpath(self._root)
+
+    def check(self) -> None:
+        """Raise RefusedError unless the network's own namespaces all exist."""
+        needed = {self._host(name).namespace for name in self._names}
+        if not self._is_own() or not needed.issubset(self._lan.namespaces()):
+            folder = f"--dir {shlex.quote(str(self._root))}"
+            raise RefusedError(
+                f"the namespaces of the test network in {self._root} are gone, as happens at a reboot",
+                advice=Step(
+                    "remove the network with ",
+                    Command(f"facechain testnet down {folder}"),
+                    ", and start a new one with ",
+                    Command(f"facechain testnet up --namespaces {folder}"),
+                ),
+            )
 
     def _host(self, name: str) -> Host:
         return self._lan.host(name, self._names.index(name))
@@ -62,9 +86,10 @@ class Namespaces:
                 host.shut_out([self._host(other).address for other in beyond])
 
     def remove(self) -> None:
-        """Delete the network's namespaces and bridge."""
+        """Delete the network's namespaces and bridge, but never those of another network."""
         with lan_lock():
-            self._lan.remove()
+            if self._is_own() or (self._lan.owner is None and not self._lan.processes()):
+                self._lan.remove()
 
 
 @contextmanager

@@ -19,6 +19,8 @@ class NodeSnapshot:
     is_running: bool
     status: NodeStatus | None
     """The node's status from its API, or None if it did not answer."""
+    was_killed: bool = False
+    """Whether a command has ended the node on purpose."""
 
     @property
     def tip(self) -> tuple[int, bytes] | None:

@@ -30,6 +30,10 @@ ANSWER_SECONDS: Final = 5.0
 class NodeEnvironment(Protocol):
     """The interface for the place where a test network's nodes run: on loopback addresses, or in network namespaces."""
 
+    def check(self) -> None:
+        """Raise RefusedError if the place that was created for the network is gone, as after a reboot."""
+        ...
+
     def places(self, name: str) -> tuple[str, str | None]:
         """Return the two addresses (HOST:PORT) on which a new node is to listen: one for peers, and one for its API.
 
@@ -67,6 +71,9 @@ class Loopback:
 
     def __init__(self, record: NetworkRecord) -> None:
         self._names = list(record.nodes)
+
+    def check(self) -> None:
+        """Do nothing, because loopback addresses are always there."""
 
     def places(self, name: str) -> tuple[str, None]:
         """Return a free loopback address on which the node can listen for peers, and None (any free port) for its API."""

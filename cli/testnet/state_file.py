@@ -21,6 +21,7 @@ from facechain.media.files.atomic_write import Durability, write_file
 from facechain.media.files.locks import FOLDER_FLAGS, acquire
 from facechain.media.system.processes import ProcessId
 from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.value_types import Endpoint
 
 FORMAT: Final = "facechain-testnet-3"
 RECORD_FILE: Final = "testnet.json"
@@ -51,14 +52,14 @@ class NodeRecord:
     peer: str | None = None
     """The HOST:PORT on which the node accepts peers. None before the first start, and reused on a restart."""
     api: str | None = None
-    """HOST:PORT of the HTTP API."""
+    """The HOST:PORT on which the HTTP API listens. The host may be 0.0.0.0."""
     dials: tuple[str, ...] = ()
     """The names of the nodes to which this node opens connections."""
 
     @property
     def url(self) -> str | None:
         """The URL of the node's HTTP API and explorer, or None if the node has never been started."""
-        return None if self.api is None else f"http://{self.api}"
+        return None if self.api is None else f"http://{Endpoint.parse(self.api).from_this_machine()}"
 
     def to_json(self) -> dict[str, Any]:
         """Return this node's entry in testnet.json."""
@@ -75,10 +76,12 @@ class NodeRecord:
 
     @classmethod
     def of(cls, entry: Mapping[str, Any]) -> Self:
-        """Parse a node's entry in testnet.json. Raises KeyError or TypeError if it is malformed."""
+        """Parse a node's entry in testnet.json. Raises KeyError, TypeError or ValueError if it is malformed."""
         for name, kinds in _TYPES.items():
             if type(entry[name]) not in kinds:
                 raise TypeError(f"{name} is not a {kinds[0].__name__}")
+        if entry["api"] is not None:
+            Endpoint.parse(entry["api"])
         return cls(
             name=entry["name"],
             mines=entry["mines"],

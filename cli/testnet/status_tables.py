@@ -74,7 +74,8 @@ def summary(branches: Sequence[Branch]) -> str:
 def cells(view: NodeSnapshot, branch: str) -> dict[str, str]:
     """Return the cells of a node's table row, keyed by column heading."""
     node, status = view.node, view.status
-    silent = "no answer" if view.is_running else "ended"
+    ended = "killed" if view.was_killed else "ended"
+    silent = "no answer" if view.is_running else ended
     return {
         "NODE": node.name + MINER_MARK * node.mines,
         "PID": str(node.process.pid) if node.process is not None and view.is_running else "-",
@@ -194,9 +195,15 @@ def _table(headings: Sequence[str]) -> Table:
 
 
 def as_json(
-    record: NetworkRecord, views: Sequence[NodeSnapshot], branches: Sequence[Branch]
+    record: NetworkRecord,
+    views: Sequence[NodeSnapshot],
+    branches: Sequence[Branch],
+    missing: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """Return the status of the network and its nodes as the object that --json prints."""
+    """Return the status of the network and its nodes as the object that --json prints.
+
+    `missing` names the witness and the producer if they should be running but are not.
+    """
     return {
         "dir": str(record.root),
         "network_id": record.network_id.hex(),
@@ -204,6 +211,7 @@ def as_json(
         "wallet": str(record.wallet.root),
         "signing_token_file": str(record.signing_token_file),
         "producer_log": None if record.producer is None else str(record.producer_file),
+        "missing": list(missing),
         "namespaces": record.lan is not None,
         "groups": [list(group) for group in record.groups],
         "tips": len({view.tip for view in views if view.tip is not None}),
@@ -218,6 +226,7 @@ def _node_json(record: NetworkRecord, view: NodeSnapshot) -> dict[str, Any]:
         "name": node.name,
         "mines": node.mines,
         "running": view.is_running,
+        "killed": view.was_killed,
         "pid": node.process.pid if node.process is not None and view.is_running else None,
         "peer": node.peer,
         "api": node.url,

@@ -2,10 +2,12 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -148,6 +150,26 @@ def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.
     finally:
         left.remove()
         busy.remove()
+
+
+@pytest.mark.netns
+@pytest.mark.usefixtures("_machine_interfaces")
+def test_an_old_network_leaves_the_namespaces_of_a_new_one_alone(root: Path, tmp_path: Path) -> None:
+    old = tmp_path / "old"
+    TrialNetwork.found(old, count=2, mines=False, namespaces=True)
+    with lan_lock():
+        Lan(number=number_of(old)).remove()  # as a reboot does
+    new = TrialNetwork.found(root, count=2, mines=False, namespaces=True)
+    replace(NetworkRecord.load(old), lan=number_of(root)).save()
+    for command in (["restart"], ["heal"], ["partition", "node-1"], ["kill", "node-1"], ["status"]):
+        done = run_testnet(*command, root=old)
+        assert done.returncode == (2 if command == ["status"] else 5)
+        assert re.search("are gone.*testnet down.*testnet up", error_line(done))
+    assert run_testnet("down", root=old).returncode == 0
+    assert not old.exists()
+    new.check_hosts()
+    (tmp_path / "link").symlink_to(root)
+    TrialNetwork.open(tmp_path / "link").check_hosts()
 
 
 @pytest.mark.netns
