@@ -587,6 +587,8 @@ def _read(key: str, value: object, place: str, base: Path, *, is_text: bool) -> 
 
 def _refusal(kind: SettingType, value: object, place: str, *, is_text: bool) -> str:
     """Say why `value` is not of type `kind`. Of a list, name the first invalid item."""
+    if is_text and isinstance(value, str) and (fault := _quoting_fault(kind, value)):
+        return f"{place}: {_shown(value)} {fault}"
     items = kind.text(value) if kind.item and is_text and isinstance(value, str) else value
     if kind.item and isinstance(items, list | tuple):
         for item in items:
@@ -607,6 +609,23 @@ def _refusal(kind: SettingType, value: object, place: str, *, is_text: bool) -> 
             fault = f"write {_toml(kind.read(kind.text(value)))}, without quotes"
     advice = f"; {truncate(fault, 2 * GOT_CHARACTERS_MAX)}" if fault else ""
     return f"{place} must be {kind.expected}, not {_shown(value)}{advice}"
+
+
+def _quoting_fault(kind: SettingType, text: str) -> str:
+    """Name the quotes or list brackets in an option or variable, if it is valid without them or has quotes at all.
+
+    `docker run --env-file` keeps the quotes around a value, and people copy lists from config.toml.
+    """
+    unquoted = re.sub("[\"'\u2018\u2019\u201c\u201d]", "", text).strip()
+    plain = {unquoted: "quotes"} if unquoted != text.strip() else {}
+    if kind.item and unquoted.startswith("[") and unquoted.endswith("]"):
+        plain[unquoted[1:-1].strip()] = "quotes and brackets" if plain else "brackets"
+    for value, extra in plain.items():
+        with suppress(ValueError, RuntimeError):
+            kind.read(kind.text(value))
+            example = truncate(",".join(kind.text(value)) if kind.item else value, 2 * GOT_CHARACTERS_MAX)
+            return f"contains {extra}; " + (f"write {example}, without them" if example else "leave it empty")
+    return "contains quotes; write it without them" if unquoted in plain else ""
 
 
 def _check_known(key: str, place: str, known: Mapping[str, object]) -> None:

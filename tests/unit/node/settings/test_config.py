@@ -379,3 +379,21 @@ def test_printed_defaults(home: Path) -> None:
     assert "mine = false\n" in text
     assert 'minimum_chainwork = "0"\n' in text
     assert all(f"{key} =" in text for key in SETTINGS)
+
+
+@pytest.mark.parametrize(
+    "name, value, cause",
+    [
+        ("PEERS", '"a.example:7440"', "contains quotes; write a.example:7440, without them"),
+        ("PEERS", "'a:1,[::1]'", "contains quotes; write a:1,[::1], without them"),
+        ("PEERS", '["a:1", "b:2"]', "contains quotes and brackets; write a:1,b:2, without them"),
+        ("PEERS", "[a:1, b:2]", "contains brackets; write a:1,b:2, without them"),
+        ("PEERS", '""', "contains quotes; leave it empty"),
+        ("PEERS", '"a:99999"', "contains quotes; write it without them"),
+        ("LISTEN", '"0.0.0.0:7440"', "contains quotes; write 0.0.0.0:7440, without them"),
+    ],
+)
+def test_quotes_and_brackets_in_a_variable_are_named(name, value, cause):
+    with pytest.raises(SettingsError) as refusal:
+        load_config(overrides={}, environment={f"FACECHAIN_NODE_{name}": value})
+    assert cause in str(refusal.value)
