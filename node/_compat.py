@@ -10,6 +10,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.state import StageEntry
 from facechain.node.chain.relayed_statements import Relayed
 from facechain.node.index.chain_index import Place
@@ -197,3 +198,8 @@ def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) 
         search=search_in(snapshot, asked),
     )
     return audit_view(snapshot, upload, Lookup(judgement=judgement, match=match))
+
+
+def pooled_batch_holds(payload: bytes, digest: bytes) -> bool:
+    """Return whether the encoded image batch `payload` registers the file whose hash is `digest`."""
+    return digest in ImageBatch.decode(payload).records.file_hashes()

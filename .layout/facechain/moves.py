@@ -1550,6 +1550,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "read_fingerprints": "node._compat:read_fingerprints"
     },
     "node.api.handlers.peer_metrics": {"PREFIX": "node.api.handlers.metric_builders:PREFIX"},
+    "node.api.handlers.server_config_and_context": {"pooled_batch_holds": "node._compat:pooled_batch_holds"},
     "node.api.handlers.upload_policy": {"Acceptance": "UploadPolicy"},
     "node.api.views.batch_listings": {
         "Wanted": "StageFilter",

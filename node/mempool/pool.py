@@ -10,7 +10,7 @@ at least as much as the new statement's author would. If nothing can be evicted,
 to wait. Statements returned by a reorganisation or reloaded from the store have reserved space.
 
 One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id`, `of_author`,
-`offered_sequence` and iteration.
+`batches_with`, `offered_sequence` and iteration.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import PERMISSIONS
+from facechain.consensus.image_records import Record
 from facechain.consensus.params import Params
-from facechain.consensus.payloads import RoleApproval
+from facechain.consensus.payloads import ImageBatch, RoleApproval
 from facechain.consensus.state_transition import CheckedStatement
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement
@@ -42,9 +43,13 @@ from .limits import (
 from .pending_state import PendingChanges, TipState, apply_statement, check_version
 from .selection import BlockCapacity, select_statements
 from .throttle import Allowance, SubmissionLimits
+from .waiting_files import WaitingFiles
 
 DEPENDENCY_CODES = frozenset({"unknown-reference", "unknown-proposal"})
 """Error codes that mean only that a statement refers to another one that has not arrived yet."""
+
+STALE_INDEX_BYTES = 2**20
+"""The index of files is rebuilt once it covers twice the mempool's bytes and this many more, which bounds its memory."""
 
 
 class Mempool:
@@ -68,6 +73,7 @@ class Mempool:
         self.checked: dict[bytes, CheckedStatement] = {}
         """Each statement in the mempool, decoded and validated, by its hash. Callers must not modify this."""
         self._by_id: dict[bytes, PoolEntry] = {}
+        self._files = WaitingFiles()
         self._authors: dict[bytes, AuthorQueue] = {}
         self._pending = PendingChanges(params)
         self._arrivals = 0
@@ -103,6 +109,17 @@ class Mempool:
         """Return the pooled statement with this id (the hash of its header), or None."""
         entry = self._by_id.get(statement_id)
         return None if entry is None else entry.statement
+
+    def batches_with(self, file_hash: bytes) -> list[tuple[Statement, Record]]:
+        """Return each pooled batch that registers a file, with its first record of that file."""
+        batches = {}
+        for leaf, position in self._files.candidates(file_hash):
+            entry = self._entries.get(leaf)
+            if entry is not None and isinstance(payload := entry.checked.payload, ImageBatch):
+                record = payload.records[position]
+                if record.file_hash == file_hash:
+                    batches[leaf] = entry.statement, record
+        return list(batches.values())
 
     def of_author(self, author: bytes) -> tuple[Statement, ...]:
         """Return an author's pooled statements by sequence number."""
@@ -173,7 +190,16 @@ class Mempool:
             return Admitted(statement=known.statement, known=True)
         admitted = self._admit(item, tip, lambda size: self._evictions_for(statement.author, size))
         self._offer_sequences((statement.author, *(drop.author for drop in admitted.evicted)), tip)
+        self._trim_file_index()
         return admitted
+
+    def _trim_file_index(self) -> None:
+        """Replace the index of files if most of its batches have left the pool."""
+        if self._files.indexed_bytes > 2 * self.size_bytes + STALE_INDEX_BYTES:
+            files = WaitingFiles()
+            for entry in self._entries.values():
+                _index_files(files, entry)
+            self._files = files
 
     def _admit(
         self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
@@ -198,6 +224,7 @@ class Mempool:
             arrival=self._arrivals,
             keys=self._pending.keep(statement.leaf, transition),
         )
+        _index_files(self._files, entry)
         self._entries[statement.leaf] = self._by_id[statement.id] = entry
         self.checked[statement.leaf] = checked
         self._authors.setdefault(statement.author, AuthorQueue()).append(entry)
@@ -339,6 +366,7 @@ class Mempool:
         alive = {queue.entries[0].statement.leaf for queue in self._authors.values()}
         self._stalled = {leaf: height for leaf, height in self._stalled.items() if leaf in alive}
         self._offer_sequences(affected, tip)
+        self._trim_file_index()
         return tuple(drops)
 
     def _returned(
@@ -534,6 +562,11 @@ class Mempool:
             max_author_bytes=params.max_author_bytes if max_author_bytes is None else max_author_bytes,
         )
         return select_statements(self._authors.values(), PendingChanges(params), tip, room)
+
+
+def _index_files(files: WaitingFiles, entry: PoolEntry) -> None:
+    if isinstance(payload := entry.checked.payload, ImageBatch):
+        files.add(entry.statement.leaf, payload.records, entry.size_bytes)
 
 
 def _statement_of(item: Statement | CheckedStatement) -> Statement:

@@ -15,7 +15,7 @@ from facechain.consensus.payloads import AnyPayload, Cancel, RoleApproval, RoleP
 from facechain.consensus.proof_of_work import meets_target
 from facechain.consensus.state import StateView
 from facechain.consensus.state_transition import CheckedStatement, Transition, genesis_block
-from facechain.consensus.statement import NEVER_EXPIRES, Statement, sign_statement
+from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
 from facechain.consensus.validation import check_body, check_seal, check_statement, connect_block
 from facechain.node.mempool import TipState
 from support.chain import DictState
@@ -151,6 +151,7 @@ class Ledger:
         payload: AnyPayload | None = None,
         kind: Kind = Kind.CANCEL,
         until: int = NEVER_EXPIRES,
+        batch: BatchHeader | None = None,
     ) -> Statement:
         """A statement by `key`: a `cancel` unless another payload is given."""
         return sign_statement(
@@ -161,6 +162,7 @@ class Ledger:
             sequence=sequence,
             claimed_time_ms=0,
             valid_until_height=until,
+            batch=batch,
         )
 
     def note(self, key: LedgerKey, sequence: int, *, size: int = 0, until: int = NEVER_EXPIRES) -> Statement:

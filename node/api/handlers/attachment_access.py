@@ -116,7 +116,7 @@ class AttachmentAccess:
 
     async def refused(self, images: Sequence[bytes]) -> set[bytes]:
         """Return the hashes that the batch must not attach, assuming that the files are images."""
-        waiting = waiting_batches(self.context) if images else ()
+        waiting = waiting_batches(self.context, images)
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
             status, rule = UploadPolicy(snapshot, waiting).status, file_rule(snapshot, self.objects)

@@ -62,12 +62,13 @@ async def post_objects(request: web.Request) -> web.Response:
     data = await read_body(request, context.config.read_body_seconds)
     if not data:
         raise bad_request("body", expected="one image or more", got="nothing")
-    waiting = waiting_batches(context)
     try:
         files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=objects.max_file_bytes)
+        digests = await context.reader.run(lambda: [sha256(file) for file in files])
+        waiting = waiting_batches(context, digests)
         async with context.keeping:
             accepted, refusal = await context.reader.view(
-                lambda snapshot: _accept(UploadPolicy(snapshot, waiting), files)
+                lambda snapshot: _accept(UploadPolicy(snapshot, waiting), digests, files)
             )
             kept = await context.reader.transfer(lambda: objects.keep_all(accepted))
     except ConsensusError as error:
@@ -80,15 +81,14 @@ async def post_objects(request: web.Request) -> web.Response:
 
 
 def _accept(
-    acceptance: UploadPolicy, files: Sequence[bytes]
+    acceptance: UploadPolicy, digests: Sequence[bytes], files: Sequence[bytes]
 ) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
     """Check uploaded files in order, stopping at the first that is rejected.
 
     Returns the accepted files as `(hash, bytes)`, and the error for the rejected file or None.
     """
     accepted: list[tuple[bytes, bytes]] = []
-    for data in files:
-        digest = sha256(data)
+    for digest, data in zip(digests, files, strict=True):
         try:
             acceptance.check(digest, is_encrypted=is_encrypted_image(data))
         except ApiProblem as refusal:

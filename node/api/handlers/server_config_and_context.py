@@ -14,7 +14,6 @@ from typing import Final, TypeVar
 from aiohttp import StreamReader, web
 
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.payloads import ImageBatch
 from facechain.media.marks.facts.trust_lists import NO_TRUST, TrustLists
 from facechain.node.api.auth.admin_access import AdminAccess
 from facechain.node.api.auth.named_tokens import Tokens
@@ -278,13 +277,6 @@ class ApiContext:
             for item in statements
             if item is not None and item.header.batch is not None and item.header.batch.public is public
         ]
-
-
-def pooled_batch_holds(payload: bytes, digest: bytes) -> bool:
-    """Return whether the encoded image batch `payload` registers the file whose hash is `digest`."""
-    if digest not in payload:  # a cheap search before the payload is decoded
-        return False
-    return any(record.file_hash == digest for record in ImageBatch.decode(payload).records)
 
 
 CONTEXT: web.AppKey[ApiContext] = web.AppKey("context", ApiContext)

@@ -7,14 +7,13 @@ that an image being checked is an edited version of the registered one.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from functools import cached_property
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from aiohttp import web
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX
@@ -27,27 +26,35 @@ from facechain.node.wire.thumbnail_upload_body import read_references
 
 from .server_config_and_context import ApiContext, context_of
 
-Waiting = Sequence[tuple[Statement, Statement | None]]
-"""The image batches in the mempool, as pairs of statements.
 
-The first statement registers the batch. The second describes the model that made the batch's images; it is
-None unless it is in the mempool too.
-"""
+class WaitingClaim(NamedTuple):
+    """A registration of a file in the mempool."""
+
+    batch: Statement
+    model: Statement | None
+    """The statement that describes the batch's model, if it is in the mempool too."""
+    pixel_hash: bytes
 
 
-def waiting_batches(context: ApiContext) -> Waiting:
-    """Return the image batches in the mempool, each paired with the statement that describes its model.
+Waiting = Mapping[bytes, Sequence[WaitingClaim]]
+"""The registrations in the mempool of some files, by file hash."""
 
-    That statement is None unless it is in the mempool too.
+
+def waiting_batches(context: ApiContext, digests: Iterable[bytes]) -> Waiting:
+    """Return the mempool's registrations of the files with these hashes.
 
     Call this before taking a snapshot of the chain. In the other order, a batch that is mined in between
     would be in neither.
     """
     pool = context.node.pool
-    statements = (pool.get(leaf) for leaf in pool.leaves())
-    return [
-        (item, pool.get_by_id(item.header.batch.model)) for item in statements if item and item.header.batch
-    ]
+    return {
+        digest: [
+            WaitingClaim(batch, pool.get_by_id(batch.header.batch.model), record.pixel_hash)
+            for batch, record in pool.batches_with(digest)
+            if batch.header.batch is not None
+        ]
+        for digest in digests
+    }
 
 
 @dataclass(frozen=True)
@@ -56,25 +63,22 @@ class UploadPolicy:
 
     snapshot: ChainSnapshot
     waiting: Waiting
-
-    @cached_property
-    def _waiting_files(self) -> list[tuple[dict[bytes, bytes], BatchChoice]]:
-        return [
-            (_pixel_hashes(batch), BatchChoice.of(self.snapshot.chain, batch.header, model))
-            for batch, model in self.waiting
-        ]
+    """Must cover every file that the policy is asked about."""
+    _choices: dict[bytes, BatchChoice] = field(default_factory=dict, init=False)
 
     def status(self, digest: bytes) -> FileStatus | None:
         """Return who first registered the file with this hash, and whether nodes may store and serve it.
 
         Returns None if no batch on the chain or in the mempool contains the file.
         """
-        choices = [
-            replace(choice, pixel_hash=files[digest])
-            for files, choice in self._waiting_files
-            if digest in files
-        ]
+        choices = [self._choice(claim) for claim in self.waiting[digest]]
         return self.snapshot.files.status(self.snapshot.chain, digest, choices)
+
+    def _choice(self, claim: WaitingClaim) -> BatchChoice:
+        batch = claim.batch
+        if (choice := self._choices.get(batch.id)) is None:
+            choice = self._choices[batch.id] = BatchChoice.of(self.snapshot.chain, batch.header, claim.model)
+        return BatchChoice(author=choice.author, publication=choice.publication, pixel_hash=claim.pixel_hash)
 
     def check(self, digest: bytes, *, is_encrypted: bool) -> None:
         """Raise `ApiProblem` unless this node may store the uploaded file with the hash `digest`.
@@ -106,12 +110,6 @@ class UploadPolicy:
         return status is not None and status.author == author and status.state is not FileState.ERASED
 
 
-def _pixel_hashes(batch: Statement) -> dict[bytes, bytes]:
-    """Map each file hash of a batch to the pixel hash in its first record."""
-    records = ImageBatch.decode(batch.payload).records
-    return dict(zip(records.file_hashes()[::-1], list(records.pixel_hashes())[::-1], strict=True))
-
-
 def not_public(digest: bytes) -> ApiProblem:
     """Return the 403 error for an uploaded file that this node may not store.
 
@@ -135,7 +133,7 @@ async def post_references(request: web.Request) -> web.Response:
     """
     context = context_of(request)
     body = await read_body(request, context.config.read_body_seconds)
-    references, waiting = context.references, waiting_batches(context)
+    references = context.references
     network_id = context.node.chain.genesis.network_id
     try:
         author, sent = await context.reader.run(
@@ -143,6 +141,7 @@ async def post_references(request: web.Request) -> web.Response:
         )
     except DecodeError as error:
         raise problem_of(error) from error
+    waiting = waiting_batches(context, sent)
 
     def choose(snapshot: ChainSnapshot) -> dict[bytes, bytes]:
         acceptance = UploadPolicy(snapshot, waiting)

@@ -47,7 +47,7 @@ async def put_image_piece(request: web.Request) -> web.Response:
     data = await read_body(request, context.config.read_body_seconds)
     file, offset = read_piece(request, data) if data else (_named_file(request, data), 0)
     objects.check_size(file.size_bytes)
-    waiting = [item for item in waiting_batches(context) if file.digest in item[0].payload]
+    waiting = waiting_batches(context, [file.digest])
 
     def check(snapshot: ChainSnapshot) -> None:
         policy = UploadPolicy(snapshot, waiting)

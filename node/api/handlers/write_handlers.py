@@ -23,7 +23,7 @@ from facechain.node.mempool import Submission
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 
 from .bulk_uploads import held_objects
-from .server_config_and_context import ApiContext, context_of, pooled_batch_holds
+from .server_config_and_context import ApiContext, context_of
 from .upload_policy import UploadPolicy, waiting_batches
 from .uploaded_pieces import put_image_piece, uploaded_statement
 
@@ -243,11 +243,10 @@ async def put_object(request: web.Request) -> web.Response:
     # aiohttp refuses a body of exactly its limit.
     limit = max(objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES)
     data = await read_body(request.clone(client_max_size=limit), context.config.read_body_seconds)
-    waiting = waiting_batches(context)
+    waiting = waiting_batches(context, [digest])
 
     def check(snapshot: ChainSnapshot) -> None:
-        holding = [item for item in waiting if pooled_batch_holds(item[0].payload, digest)]
-        UploadPolicy(snapshot, holding).check(digest, is_encrypted=is_encrypted_image(data))
+        UploadPolicy(snapshot, waiting).check(digest, is_encrypted=is_encrypted_image(data))
 
     await context.reader.view(check)
     try:
