@@ -24,6 +24,7 @@ from facechain.consensus.statement import BatchHeader
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.base.sized_cache import SizedCache
 from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
+from facechain.node.index.record_hashes import maybe_shared
 
 from .batch_cache import BatchCache
 from .file_serving_status import CLAIMS_MAX, FileStates
@@ -248,7 +249,9 @@ class LeftOutReader:
 
     def _find_sharing(self, place: Place) -> _Sharing:
         chain, positions, others = self._chain, array("I"), set[Place]()
-        for index, record in enumerate(self._records(place) or ()):
+        records = self._records(place) or Records(b"")
+        for index in maybe_shared(chain, records):
+            record = records[index]
             of_pixels = chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)
             of_file = chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
             if len(of_pixels) > 1 or len(of_file) > 1:

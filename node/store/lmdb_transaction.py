@@ -25,6 +25,8 @@ class MapIsFull(StoreFull):
 class LmdbReader:
     """Reads the store's tables (buckets) through one LMDB transaction."""
 
+    _is_snapshot = True
+
     def __init__(
         self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database], folder: Path
     ) -> None:
@@ -32,6 +34,7 @@ class LmdbReader:
         self._databases = databases
         self._folder = folder
         self._ended = False
+        self._counts: dict[str, int] = {}
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """Return the value stored under `key` in the table `bucket`, or None."""
@@ -62,10 +65,13 @@ class LmdbReader:
     def count(self, bucket: str, /) -> int:
         """Return the number of keys in the table `bucket`."""
         database = self._database(bucket)
+        if self._is_snapshot and bucket in self._counts:  # each look-up of an image hash asks
+            return self._counts[bucket]
         try:
-            return self._transaction.stat(database)["entries"]
+            self._counts[bucket] = self._transaction.stat(database)["entries"]
         except lmdb.Error as error:
             raise store_error(error, self._folder) from error
+        return self._counts[bucket]
 
     def end(self) -> None:
         """Invalidate this reader and drop its reference to the transaction.
@@ -147,6 +153,7 @@ class LmdbReader:
 class LmdbWriter(LmdbReader):
     """Reads and writes all buckets through LMDB's single write transaction."""
 
+    _is_snapshot = False
     map_is_full = False
     written_bytes = 0
 

@@ -139,8 +139,9 @@ async def post_look_ups(request: web.Request) -> web.Response:
         answer = bulk_lookup_view(snapshot, digests, search)
         if context.objects is not None:
             rule = file_rule(snapshot, context.objects)
+            attached = rule.uploads.listed.attached_among(digests)
             for digest, item in zip(digests, answer["images"], strict=True):
-                if batches := rule.batches_serving(digest):
+                if digest in attached and (batches := rule.batches_serving(digest)):
                     item["attached_by"] = [batch.hex() for batch in batches]
         return answer
 

@@ -20,17 +20,18 @@ from facechain.consensus.state import StageEntry
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
-from facechain.node.api.base.error_responses import ApiProblem, batch_not_found, not_found
+from facechain.node.api.base.error_responses import batch_not_found, not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.image_not_found_response import judge_missing
 from facechain.node.index.chain_index import Place, RecordPlace
-from facechain.node.index.record_hashes import file_hash_at
+from facechain.node.index.record_hashes import file_hash_at, maybe_registered
 from facechain.node.proofs.batch_cache import CachedBatch
 from facechain.node.proofs.file_serving_status import BatchChoice
 from facechain.node.proofs.left_out_images import Removals
 from facechain.node.proofs.revocation_status import REGISTRATIONS_MAX, RevocationReader
 
 from .blocks import JsonObject
-from .image_registrations import image_view
+from .image_registrations import registered_places, registrations_view
 from .revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
 from .statements import batch_view, stage_view
 
@@ -181,7 +182,8 @@ def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: Statement) -> JsonO
     """
     chain, records = snapshot.chain, ImageBatch.decode(batch.payload).records
     found = Removals([], [], [])
-    for index, pixel_hash in enumerate(records.pixel_hashes()):
+    for index in maybe_registered(chain, records):
+        pixel_hash = records[index].pixel_hash
         if not chain.claims_of_pixels(pixel_hash, limit=1):
             continue
         if snapshot.files.stays_withdrawn(chain, pixel_hash):
@@ -229,10 +231,10 @@ def bulk_lookup_view(snapshot: ChainSnapshot, digests: Sequence[bytes], search: 
     For each hash it gives a verdict, such as verified or not found, and the image's oldest registration if
     there is one.
     """
-    return {
-        "images": [_lookup_result(snapshot, digest, search) for digest in digests],
-        "height": snapshot.height,
-    }
+    verdict = judge_missing(snapshot, search)
+    missing = {"result": verdict.result.value, "headline": verdict.headline, "claims": 0}
+    images = [_lookup_result(snapshot, digest) or {"hash": digest.hex(), **missing} for digest in digests]
+    return {"images": images, "height": snapshot.height}
 
 
 def _registered_as(claim: JsonObject) -> str:
@@ -243,16 +245,10 @@ def _registered_as(claim: JsonObject) -> str:
     ).value
 
 
-def _lookup_result(snapshot: ChainSnapshot, digest: bytes, search: Search) -> JsonObject:
-    try:
-        view = image_view(snapshot, digest, search)
-    except ApiProblem as problem:
-        return {
-            "hash": digest.hex(),
-            "result": problem.more["result"],
-            "headline": problem.message,
-            "claims": 0,
-        }
+def _lookup_result(snapshot: ChainSnapshot, digest: bytes) -> JsonObject | None:
+    if (registered := registered_places(snapshot, digest)) is None:
+        return None
+    view = registrations_view(snapshot, digest, *registered)
     first = view["claims"][0]
     deciding = oldest_undisputed(
         view["claims"][:REGISTRATIONS_MAX], lambda claim: claim.get("disputed", False)

@@ -70,15 +70,20 @@ def find_places(
     Raises:
         ApiProblem: 404 `not-registered`.
     """
-    for matched, look_up in (
-        ("pixel-hash", snapshot.chain.claims_of_pixels),
-        ("file-hash", snapshot.chain.claims_of_file),
-    ):
-        places = () if file_only and matched != "file-hash" else look_up(digest, limit=CLAIMS_MAX)
-        if places:
-            return matched, places
+    if registered := registered_places(snapshot, digest, file_only=file_only):
+        return registered
     snapshot.take_time()
     raise not_registered(snapshot, digest, search)
+
+
+def registered_places(
+    snapshot: ChainSnapshot, digest: bytes, *, file_only: bool = False
+) -> tuple[str, tuple[RecordPlace, ...]] | None:
+    """Return the result of `find_places`, or None if the image is not registered."""
+    if not file_only and (places := snapshot.chain.claims_of_pixels(digest, limit=CLAIMS_MAX)):
+        return "pixel-hash", places
+    places = snapshot.chain.claims_of_file(digest, limit=CLAIMS_MAX)
+    return ("file-hash", places) if places else None
 
 
 def image_view(
@@ -92,7 +97,13 @@ def image_view(
     Raises:
         ApiProblem: 404 `not-registered`.
     """
-    matched, places = find_places(snapshot, digest, search, file_only=file_only)
+    return registrations_view(snapshot, digest, *find_places(snapshot, digest, search, file_only=file_only))
+
+
+def registrations_view(
+    snapshot: ChainSnapshot, digest: bytes, matched: str, places: tuple[RecordPlace, ...]
+) -> JsonObject:
+    """Return the JSON of `image_view` for an image that `find_places` has found."""
     claims = [claim_view(snapshot, place) for place in places]
     return {
         "hash": digest.hex(),

@@ -256,6 +256,15 @@ class UploadList:
         query = "SELECT batch FROM attachments WHERE digest = ? AND (? OR NOT is_lost) LIMIT ?"
         return [row[0] for row in self._rows(query, digest, with_lost, ATTACHING_MAX)]
 
+    def attached_among(self, digests: Sequence[bytes]) -> set[bytes]:
+        """Return those of the hashes that some batch attaches, whether or not its copy is lost."""
+        attached = set[bytes]()
+        for start in range(0, len(digests), ROWS_PER_STEP):
+            some = digests[start : start + ROWS_PER_STEP]
+            query = f"SELECT DISTINCT digest FROM attachments WHERE digest IN ({','.join('?' * len(some))})"  # noqa: S608 - no input is inserted
+            attached.update(row[0] for row in self._rows(query, *some))
+        return attached
+
     def is_longer_than(self, count: int) -> bool:
         return bool(self._rows("SELECT 1 FROM files LIMIT 1 OFFSET ?", count))
 
