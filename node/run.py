@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import json
 import logging
 import os
@@ -22,6 +23,7 @@ from facechain.media.system.systemd import notify_ready
 
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import Registrar, WitnessPort
+from .base.connection_garbage import CONNECTION_GARBAGE
 from .base.interpreter_tuning import tune_interpreter
 from .base.malloc_tuning import tune_malloc
 from .base.open_file_limit import raise_limit
@@ -51,6 +53,7 @@ def run_node(
     # The log can also be rotated while a large store is being opened.
     signal.signal(posix_signal("SIGHUP"), lambda *_: reopen_log_files())
     with Node.open(config, genesis, keys, register=register, marking=marking, witness=witness) as node:
+        gc.freeze()  # modules and stored headers stay, so collections need not scan them
         asyncio.run(_serve(node))
 
 
@@ -62,9 +65,11 @@ async def _serve(node: Node) -> None:
     path = node.config.data_dir / RUN_FILE
     started: asyncio.Future[ListenAddresses] = loop.create_future()
     started.add_done_callback(partial(_announce_start, path, node))
+    collecting = asyncio.create_task(CONNECTION_GARBAGE.run(), name="connection garbage")
     try:
         await node.run(stop, started)
     finally:
+        collecting.cancel()
         started.cancel()
         with contextlib.suppress(FileNotFoundError):
             path.unlink()

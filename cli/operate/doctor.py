@@ -211,8 +211,11 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     from facechain.node.maintenance.find_and_stop_node import api_address
     from facechain.node.mining.single_server import is_single_server
 
+    from .node_status_and_stop import operator_list
+
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
-        others = [await client.get(f"/v1/{name}") for name in ("peers", "bans", "proposals")]
+        others = [await operator_list(client, name) for name in ("peers", "bans")]
+        others.append(await client.get("/v1/proposals"))
         with suppress(NotFoundError):  # release 0.1.0 lacks this route
             others.append(await client.get("/v1/checkpoints"))
         return [dict((await client.status()).content), *others]
@@ -226,7 +229,8 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         return
     yield good("node", f"{user} is running, at height {status['height']}, and responds at {api}")
     yield from _examine_problems(settings, status)
-    yield from examine_splits(peers["peers"], settings.data_dir)
+    connected, named = peers.get("peers", []), peers.get("named", [])
+    yield from examine_splits(connected, settings.data_dir)
     for finding in examine_status(status, settings.data_dir):
         yield _with_backup(finding, settings.layout) if finding.name == "final blocks" else finding
     yield from ask_node(api, settings.layout, lambda client: _examine_outbox(client, settings.layout))
@@ -242,12 +246,12 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
             api, settings.layout, partial(_examine_proofs_and_protocol, data_dir=settings.data_dir)
         )
     yield from ask_node(api, settings.layout, partial(_examine_roles, settings))
-    yield from examine_peer_versions(status, peers["peers"])
-    is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
+    yield from examine_peer_versions(status, connected)
+    is_single = is_single_server(status, has_named_peers=any(not peer.get("itself") for peer in named))
     yield from examine_peers(
         status["peers"],
-        peers["named"],
-        bans["bans"],
+        named,
+        bans.get("bans", []),
         is_single_server=is_single,
         mines_alone=bool(status.get("mined_recent_blocks")),
         data_dir=settings.data_dir,

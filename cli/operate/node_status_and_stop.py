@@ -10,13 +10,14 @@ import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, is_default, json_option
 from facechain.cli.common.output import emit, facts, say
-from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
+from facechain.cli.errors import CheckFailedError, CommandError, ExitCode, NotFoundError
 from facechain.cli.output_formatting.blocks import STATUS_COLUMNS, block_table
 from facechain.cli.terminal_text import next_lines
 from facechain.client.base.errors import UnreachableError
 from facechain.client.base.node_url import without_credentials
 
 if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
 STOP_SECONDS = 60.0
@@ -37,6 +38,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     """
     from facechain.client.base.api_tokens import ask_node
     from facechain.client.base.newest_blocks import NEWEST_BLOCKS, newest_blocks
+    from facechain.node.maintenance.doctor_peer_checks import examine_named_peers
     from facechain.node.maintenance.doctor_status_checks import examine_miner, examine_status
     from facechain.node.settings.last_start import is_own_api
 
@@ -50,7 +52,15 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     problems = status_problems(content)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
     own_directory = data_dir.root if is_own_api(data_dir, api) else None
-    findings = (*examine_miner(content), *examine_status(content, own_directory))
+    findings = [*examine_miner(content), *examine_status(content, own_directory)]
+    if (
+        not content["peers"]
+        or content.get("stale_tip")
+        or content.get("mining_waits")
+        or content.get("reported_height")
+    ):
+        peers = ask_node(api, data_dir, lambda client: operator_list(client, "peers"))
+        findings += examine_named_peers(peers.get("named", []))
     warnings = [item for item in findings if item.advice]
     lines = [
         *facts([("node", without_credentials(api)), *_status_rows(content)]),
@@ -62,6 +72,14 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
         {**content, "api": without_credentials(api), "problems": problems_json}, as_json=as_json, lines=lines
     )
     return ExitCode.FAILED if problems else ExitCode.OK
+
+
+async def operator_list(client: NodeApi, name: str) -> dict[str, Any]:
+    """Return the node's list of peers or bans, or an empty object if a proxy keeps that route from visitors."""
+    with suppress(CommandError):
+        if isinstance(answer := await client.get(f"/v1/{name}"), dict):
+            return answer
+    return {}
 
 
 def check_running(data_dir: DataDir) -> None:
@@ -115,6 +133,8 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
         behind = f"behind its final block {lost['height']}"
     elif why_cut_off(content) == NO_PEERS:
         behind = "but may be behind because it has no peers"
+    elif content.get("reported_height") and not sync["syncing"]:
+        behind = f"{'stalled, ' if content.get('stale_tip') else ''}but a peer reports height {content['reported_height']}"
     elif content.get("stale_tip") and not sync["syncing"]:
         behind = "stalled"
     age = (content["now_ms"] - content["tip_time_ms"]) // 1_000

@@ -50,11 +50,13 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
         for peer in answer["peers"]
     ]
     lines = columns(("ADDRESS", "DIRECTION", "HEIGHT", "PING", "SINCE", "SOFTWARE", "NODE KEY"), rows)
-    lines += [
-        f"not connected: {peer['peer']} (failed attempts: {peer['failures']})"
-        for peer in answer["named"]
-        if not peer["connected"]
-    ]
+    for peer in answer["named"]:
+        if peer.get("itself"):
+            lines.append(f"not connected: {peer['peer']} (it leads to this node itself)")
+        elif not peer["connected"]:
+            lines.append(f"not connected: {peer['peer']} (failed attempts: {peer['failures']})")
+            if error := peer.get("last_error"):
+                lines.append(f"  {error['reason']}")
     known = answer["addresses"]
     return [*lines, f"{known['known']} addresses known, {known['worked']} of them worked"]
 

@@ -202,6 +202,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "get_status": {
         "chainwork": "The tip's chainwork in hex.",
+        "reported_height": "The greatest height above this node's tip that a peer reports. It has not been verified.",
         "sync": "The best chain that this node can download: one whose headers it has received, which has more work "
         "than its own, and whose next block body may be available from a peer that sent the headers.",
         "sync.syncing": "Whether the node is catching up, or has lost final blocks (see `lost_final_blocks`).",
@@ -297,6 +298,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "common block, if known. `final_height` is the height of a block that a quorum has made final on that branch "
         "and that conflicts with this chain.",
         "named": "The peers that the operator added.",
+        "named.itself": "Whether the address last led to this node itself. The node keeps trying it.",
+        "named.last_error": "Why the last attempt to dial the peer failed, and what to do about it.",
     },
     "post_images": {
         "batches": "The statement ids, which you can follow with `GET /v1/statements/{id}` or with events.",

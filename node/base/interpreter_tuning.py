@@ -19,7 +19,7 @@ GC_THRESHOLDS: Final = (50_000, 20, 20)
 """The thresholds for `gc.set_threshold`, raised so that the cycle collector runs less often.
 
 The mempool holds many objects without cycles. With the defaults (700, 10, 10), scanning them takes a tenth of
-a node's time under load.
+a node's time under load. `connection_garbage` collects what ended connections leave behind.
 """
 
 

@@ -48,6 +48,7 @@ from facechain.node.store.instance_lock import LOCK_NAME
 from facechain.node.store.lmdb_file_check import DATA_NAME
 
 from .doctor_findings import DoctorFinding, good, problem, warning
+from .doctor_peer_checks import examine_named_peers, probe_peer
 from .find_and_stop_node import process_using_store
 from .future_blocks import examine_clock
 
@@ -146,7 +147,7 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]
     for name, endpoint in (("port for peers", config.listen), ("port for the API", config.api)):
         yield _port(name, endpoint)
     for peer in config.peers:
-        yield _peer(peer)
+        yield probe_peer(peer, CONNECT_SECONDS)
 
 
 def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFinding:
@@ -191,7 +192,7 @@ def examine_peers(
     if is_single_server and not connected:
         yield good("peers", "none, and this node mines the blocks itself")
         return
-    if mines_alone and not connected and not named and not bans:
+    if mines_alone and not connected and not bans and all(peer.get("itself") for peer in named):
         yield warning(
             "peers",
             "none, although another node was connected in the last two weeks",
@@ -212,13 +213,7 @@ def examine_peers(
             yield problem("peers", found, advice)
             return
         yield warning("peers", found, Step(advice, ", or add another peer"))
-    for peer in named:
-        if not peer["connected"]:
-            found = (
-                f"{peer['peer']}: {peer['failures']} connection attempt{'' if peer['failures'] == 1 else 's'} "
-                "failed"
-            )
-            yield warning("peer", found, "contact that peer's operator, or add another peer")
+    yield from examine_named_peers(named)
     if not connected and not bans:
         found = "none, so the node receives no blocks from the network"
         yield warning("peers", found, Step("add one with ", add_peer_command(data_dir)))
@@ -394,12 +389,3 @@ def _port(name: str, endpoint: Endpoint) -> DoctorFinding:
             advice = "wait until this machine has that address, or choose another address or port"
         return problem(name, f"{endpoint}: {error.strerror}", advice)
     return good(name, f"{endpoint} is free")
-
-
-def _peer(peer: Endpoint) -> DoctorFinding:
-    try:
-        socket.create_connection((peer.host, peer.port), CONNECT_SECONDS).close()
-    except OSError as error:
-        reason = "connection timed out" if isinstance(error, TimeoutError) else error.strerror or str(error)
-        return warning("peer", f"{peer}: {reason}", "contact that peer's operator, or add another peer")
-    return good("peer", f"{peer} is reachable")

@@ -33,7 +33,12 @@ def examine_miner(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 
 def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
     """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
-    yield from examine_growth(status, data_dir)
+    growth = list(examine_growth(status, data_dir))
+    yield from growth
+    if not growth and (
+        height := status.get("reported_height")
+    ):  # an unverified claim is no reason for a warning
+        yield good("chain", f"a peer reports height {height}, but its blocks have not arrived yet")
     sets = status.get("data_sets") or {}
     yield from examine_sets(sets, data_dir)
     if missing := status.get("missing_files"):

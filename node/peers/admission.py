@@ -7,6 +7,7 @@ Decisions depend on a peer's address and node key. The policies are in `rules.ba
 from __future__ import annotations
 
 import logging
+import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
@@ -15,7 +16,7 @@ from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.address_groups import canonical_host, host_and_port, network_group
 from facechain.node.wire.connection import PeerConnection
-from facechain.node.wire.errors import DisconnectReason, HandshakeError
+from facechain.node.wire.errors import DisconnectReason, HandshakeError, WireError
 from facechain.node.wire.limits import PROTOCOL_BAN_SECONDS
 
 from .peer_link_and_send_queue import PeerLink
@@ -27,6 +28,15 @@ from .rules.metric_counters import PeerCounts
 
 KEYS_MAX: Final = 1_024
 """Maximum number of peer addresses for which this node remembers the public key of the node that answered."""
+
+KEY_TRUST_SECONDS: Final = 3_600.0
+"""How long the key that was last found at an address disproves a new connection's claim to that address.
+
+After that, the peer may have a new key and be able only to dial in.
+"""
+
+OTHER_NETWORK: Final = b""
+"""Stands for the key of a node that belongs to another network."""
 
 _log = logging.getLogger(__name__)
 
@@ -62,6 +72,10 @@ class PeerAdmission:
         self._mirrors = tuple(mirrors)
         self._deny = tuple(deny)
         self._keys: OrderedDict[Endpoint, bytes] = OrderedDict()
+        self._found_at: OrderedDict[Endpoint, float] = OrderedDict()
+        """The monotonic time at which each of those keys was last found at its address."""
+        self.dial_errors: OrderedDict[Endpoint, WireError] = OrderedDict()
+        """Why the last attempt failed, for each configured peer whose last attempt did."""
         self.on_ban: Callable[[], None] = lambda: None
         """Callback that is called when a peer is banned for misbehaviour."""
 
@@ -70,6 +84,20 @@ class PeerAdmission:
     def note_key(self, endpoint: Endpoint, node_key: bytes) -> None:
         """Remember the key of the node that answered at an address."""
         put_bounded(self._keys, endpoint, node_key, KEYS_MAX, refresh=True)
+        put_bounded(self._found_at, endpoint, time.monotonic(), KEYS_MAX, refresh=True)
+
+    def is_at(self, link: PeerLink, endpoint: Endpoint) -> bool:
+        """Return whether a connection counts as one with the node at an address.
+
+        It does if a dial to the address found its key. An inbound peer that only claims the address may be any
+        machine behind the same NAT, but some peers can only dial in, so it counts until a dial finds another key.
+        """
+        key = self._keys.get(endpoint)
+        if endpoint == link.dialed or key == link.node_key:
+            return True
+        if endpoint != link.endpoint:
+            return False
+        return key is None or link.since > self._found_at[endpoint] + KEY_TRUST_SECONDS
 
     def endpoints_of(self, node_keys: Iterable[bytes]) -> set[Endpoint]:
         """Return the addresses at which these nodes answered."""

@@ -2,6 +2,9 @@
 
 The module `rules.outbound` chooses the addresses. Each established connection is handed to the `MessageLoop`,
 which reads and answers its messages.
+
+An address is not an identity: a name or a load balancer may lead to another node next time, and several machines may
+share an address. So whatever a dial has found out about an address is checked again later.
 """
 
 from __future__ import annotations
@@ -11,8 +14,11 @@ import logging
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from facechain.consensus.base.exit_codes import ReportedError
+from facechain.node.base.bounded_dict import put_bounded
+from facechain.node.base.saved_times import is_recent
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire.address_groups import host_and_port
 from facechain.node.wire.connection import PeerConnection
@@ -22,7 +28,7 @@ from facechain.node.wire.limits import ConnectionLimits
 from facechain.node.wire.messages import Service
 from facechain.node.wire.transport import connect
 
-from .admission import PeerAdmission
+from .admission import KEYS_MAX, OTHER_NETWORK, PeerAdmission
 from .message_loop import MessageLoop
 from .rules import address_entry as peer_entry
 from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
@@ -44,6 +50,15 @@ STEADY_SECONDS = 10.0
 A shorter one counts as a failure, so that this node waits longer before redialing a peer that keeps dropping
 it.
 """
+
+RECHECK_MS = 60_000
+"""Time between dials to a configured peer's address while the node that answered there is connected otherwise, or banned."""
+
+ITSELF_RETRY_MS = 15_000
+"""Time between dials to a configured peer that has led to this node itself."""
+
+OWN_ADDRESS_MS = 600_000
+"""How long any other address that has led to this node itself is not dialled."""
 
 _log = logging.getLogger(__name__)
 
@@ -90,7 +105,8 @@ class Dialer:
         self._manual = {(item.host, item.port) for item in manual}
         self._clock_ms = clock_ms
         self._busy: dict[peer_entry.Endpoint, DialKind] = {}
-        self._own: set[peer_entry.Endpoint] = set()
+        self._own: dict[peer_entry.Endpoint, int] = {}
+        """The addresses that have led to this node itself, each with the Unix time of that dial in milliseconds."""
         self._last_state: object = None
         """The open connections, attempts and number of known addresses, as of the last search for a peer.
 
@@ -150,19 +166,31 @@ class Dialer:
         return open_ones + trying
 
     def _next(self) -> Dial | None:
-        links = self._hub.links.values()
-        exclude = {link.endpoint for link in links} | self._own
-        exclude |= self._door.endpoints_of(link.node_key for link in links)
-        exclude |= {
-            entry.endpoint for entry in self._book.manual() if not self._door.may_dial(entry.endpoint)
-        }
-        now_ms = self._clock_ms()
+        links, now_ms = self._hub.links.values(), self._clock_ms()
+        reached = self._door.endpoints_of(link.node_key for link in links)
+        exclude = reached | {link.endpoint for link in links if self._door.is_at(link, link.endpoint)}
+        exclude |= {own for own, at_ms in self._own.items() if is_recent(at_ms, now_ms, OWN_ADDRESS_MS)}
+        for entry in self._book.manual():
+            if self._must_wait(entry, now_ms, is_reached=entry.endpoint in reached):
+                exclude.add(entry.endpoint)
+            else:
+                exclude.discard(entry.endpoint)
         dial = self._plan.next(self.outbound(), exclude, now_ms)
         if dial is not None and dial.kind is not DialKind.MANUAL and not self._door.may_dial(dial.endpoint):
             self._book.on_tried(*dial.endpoint, now_ms)
             self._book.on_failure(*dial.endpoint)
             return None
         return dial
+
+    def _must_wait(self, entry: peer_entry.AddressEntry, now_ms: int, *, is_reached: bool) -> bool:
+        """Return whether a configured peer must not be dialled now. An inbound peer's claim is no reason to wait."""
+        if not self._door.admits_host(entry.host):
+            return True
+        if entry.endpoint in self._own:
+            return is_recent(entry.last_try_ms, now_ms, ITSELF_RETRY_MS)
+        if is_reached or not self._door.may_dial(entry.endpoint):
+            return is_recent(entry.last_try_ms, now_ms, RECHECK_MS)
+        return False
 
     async def _dial(self, dial: Dial) -> None:
         """Connect to an address, and serve the connection until it ends.
@@ -174,8 +202,8 @@ class Dialer:
         started = time.monotonic()
         try:
             connection = await connect(host, port, local=self._local_for(dial), limits=self._limits)
-        except AlreadyConnected:
-            self._on_connected_already(dial)
+        except AlreadyConnected as error:
+            self._on_connected_already(dial, error.node_key)
             return
         except WireError as error:
             self._on_failure(dial, error)
@@ -186,9 +214,7 @@ class Dialer:
             return
         finally:
             self._busy.pop(dial.endpoint, None)
-        if dial.endpoint in self._manual:
-            self._first_outcomes.setdefault(dial.endpoint, None)
-        self._door.note_key(dial.endpoint, connection.peer.node_key)
+        self._on_found(dial.endpoint, connection.peer.node_key)
         before = self._book.failures(host, port)
         self._book.on_success(host, port, self._clock_ms())
         _log.debug("dialled %s in %.0f ms", host_and_port(host, port), 1000 * (time.monotonic() - started))
@@ -209,15 +235,32 @@ class Dialer:
             )
         if dial.kind is DialKind.FEELER:
             return replace(self._local, avoids=self._hub.is_connected_to)
+        if dial.kind is DialKind.MANUAL:
+            return replace(self._local, avoids=partial(self._is_connected_at, dial.endpoint))
         return self._local
 
-    def _on_connected_already(self, dial: Dial) -> None:
+    def _is_connected_at(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> bool:
+        """Return whether the node with this key is connected, and counts as the one at this address."""
+        links = (link for link in self._hub.links.values() if link.node_key == node_key)
+        return any(self._door.is_at(link, endpoint) for link in links)
+
+    def _on_found(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> None:
+        """Record which node of this network has answered at an address."""
+        if endpoint in self._manual:
+            self._first_outcomes.setdefault(endpoint, None)
+        self._door.note_key(endpoint, node_key)
+        self._door.dial_errors.pop(endpoint, None)
+        self._own.pop(endpoint, None)
+
+    def _on_connected_already(self, dial: Dial, node_key: bytes) -> None:
         """Handle a dialed address that turned out to belong to a node that is already connected.
 
         The address is recorded as working, and the existing connection is kept.
         """
         self._door.counts.feelers_worked += dial.kind is DialKind.FEELER
         self._book.on_success(*dial.endpoint, self._clock_ms())
+        if dial.kind is DialKind.MANUAL:
+            self._on_found(dial.endpoint, node_key)
 
     async def _serve(self, dial: Dial, connection: PeerConnection, failures_before: int) -> None:
         served = time.monotonic()
@@ -230,16 +273,35 @@ class Dialer:
         is_replaced = self._hub.is_connected_to(connection.peer.node_key)
         if time.monotonic() - served < STEADY_SECONDS and not is_replaced:
             self._book.on_failure(*dial.endpoint, before=failures_before, is_online=bool(self._hub.links))
+            if connection.failure is not None:
+                self._note_error(dial.endpoint, connection.failure)
+
+    def _note_error(self, endpoint: peer_entry.Endpoint, error: WireError) -> None:
+        if self._book.is_manual(endpoint):
+            put_bounded(self._door.dial_errors, endpoint, error.again(), KEYS_MAX, refresh=True)
+
+    def _on_itself(self, endpoint: peer_entry.Endpoint, error: WireError) -> None:
+        """Handle an address that has led to this node itself, which is not a failure."""
+        if self._book.is_manual(endpoint):
+            if endpoint not in self._own:
+                _log.info("not connecting to %s for now: %s", host_and_port(*endpoint), error)
+            self._on_found(endpoint, self._local.key.public)
+            self._note_error(endpoint, error)
+            self._book.clear_failures(*endpoint)
+        put_bounded(self._own, endpoint, self._clock_ms(), KEYS_MAX)
+        self._book.forget(*endpoint)
 
     def _on_failure(self, dial: Dial, error: WireError) -> None:
         endpoint = dial.endpoint
         self._door.counts.feelers_failed += dial.kind is DialKind.FEELER
         if error.reason == DisconnectReason.SELF_CONNECTION:
-            if endpoint in self._manual:
-                _log.info("not connecting to %s: %s", host_and_port(*endpoint), error)
-            self._own.add(endpoint)
-            self._book.forget(*endpoint)
+            self._on_itself(endpoint, error)
             return
+        if error.reason == DisconnectReason.WRONG_NETWORK and self._book.is_manual(endpoint):
+            self._door.note_key(endpoint, OTHER_NETWORK)
+        self._own.pop(endpoint, None)
+        error = error.again()  # it is kept, and its traceback would keep the connection's buffers
+        self._note_error(endpoint, error)
         is_new = endpoint in self._manual and self._first_outcomes.setdefault(endpoint, error) is error
         level = logging.WARNING if is_new else logging.DEBUG
         _log.log(level, "cannot connect to %s: %s", host_and_port(*endpoint), error)

@@ -171,6 +171,7 @@ class NetworkingService:
         for link in self.hub.links.values():
             if link.dialed is not None:
                 self.book.on_alive(*link.dialed, now_ms)
+                self.door.note_key(link.dialed, link.node_key)
         snapshot = take_peer_snapshot(self.book, self.bans, now_ms)
         await self._chain_writer.call(partial(save_peer_snapshot, self._store, snapshot))
 

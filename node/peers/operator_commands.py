@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.sync.actions import PeerId
-from facechain.node.wire.errors import DisconnectReason
+from facechain.node.wire.errors import DisconnectReason, WireError
 
 from .admission import PeerAdmission
 from .peer_link_and_send_queue import PeerLink
-from .rules.address_entry import Endpoint
+from .rules.address_entry import AddressEntry, Endpoint
 from .rules.bans import Ban
 from .rules.metric_counters import BY_OPERATOR, PeerCounts
 
@@ -34,6 +34,10 @@ class NamedPeer:
     """Number of consecutive failed connection attempts."""
     last_success_ms: int
     """Time of the last successful connection in Unix milliseconds, or 0 if there has been none."""
+    is_itself: bool = False
+    """Whether the last attempt led to this node itself, which is not a failure."""
+    last_error: WireError | None = None
+    """Why the last attempt failed, or why this node makes none."""
 
 
 class PeerAdmin:
@@ -75,25 +79,32 @@ class PeerAdmin:
 
     def named(self) -> Sequence[NamedPeer]:
         """Return the status of each peer that the operator added manually."""
-        connected = {link.endpoint for link in self._links.values()}
-        connected |= self._admission.endpoints_of(link.node_key for link in self._links.values())
-        return [
-            NamedPeer(
-                endpoint=entry.endpoint,
-                connected=entry.endpoint in connected,
-                failures=entry.failures,
-                last_success_ms=entry.last_success_ms,
+        entries = sorted(self._admission.book.manual(), key=lambda entry: entry.endpoint)
+        return [self._status_of(entry) for entry in entries]
+
+    def _status_of(self, entry: AddressEntry) -> NamedPeer:
+        error = self._admission.dial_errors.get(entry.endpoint)
+        is_itself = error is not None and error.reason == DisconnectReason.SELF_CONNECTION
+        if not self._admission.may_dial(entry.endpoint):
+            error = WireError(
+                DisconnectReason.BANNED,
+                "this node's bans, or its allow or deny list, exclude that peer",
+                advice="lift the ban or change the list, or remove the peer",
             )
-            for entry in sorted(self._admission.book.manual(), key=lambda entry: entry.endpoint)
-        ]
+        return NamedPeer(
+            endpoint=entry.endpoint,
+            connected=any(self._admission.is_at(link, entry.endpoint) for link in self._links.values()),
+            failures=entry.failures,
+            last_success_ms=entry.last_success_ms,
+            is_itself=is_itself,
+            last_error=None if is_itself else error,
+        )
 
     def named_links(self) -> list[PeerLink]:
         """Return the connections with the peers that the operator added manually, whichever end has opened them."""
-        book, endpoints_of = self._admission.book, self._admission.endpoints_of
+        named = [entry.endpoint for entry in self._admission.book.manual()]
         return [
-            link
-            for link in self._links.values()
-            if any(map(book.is_manual, {link.endpoint, *endpoints_of([link.node_key])}))
+            link for link in self._links.values() if any(self._admission.is_at(link, item) for item in named)
         ]
 
     async def add(self, host: str, port: int) -> bool:
@@ -119,8 +130,12 @@ class PeerAdmin:
         """
         address = (host, port)
         was_named = self._admission.book.remove_manual(host, port)
+        self._admission.dial_errors.pop(address, None)
         matching = [
-            link for link in self._links.values() if address in (link.endpoint, link.connection.remote)
+            link
+            for link in self._links.values()
+            if address == link.connection.remote
+            or (address == link.endpoint and self._admission.is_at(link, address))
         ]
         for link in matching:
             self._end(link, DisconnectReason.DONE, "this node's operator ended the connection")

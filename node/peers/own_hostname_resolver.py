@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import socket
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire.address_groups import Reach, canonical_host, reach_of
+from facechain.node.wire.name_lookup import look_up
 
 LOOKUP_SECONDS: Final = 30.0
 """Interval between two look-ups of the name."""
@@ -49,8 +49,7 @@ async def follow_name(named: Endpoint, on_change: Callable[[Sequence[tuple[str, 
 
 
 async def _addresses_of(name: str) -> list[str]:
-    found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    hosts = sorted({host for *_, address in found if (host := canonical_host(str(address[0])))})
+    hosts = sorted({host for _, address in await look_up(name) if (host := canonical_host(address))})
     if not hosts:
         raise OSError("it has no address that a peer could connect to")
     return hosts

@@ -15,21 +15,24 @@ import logging
 import secrets
 import socket
 import ssl
+import traceback
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
-from typing import Final, Self
+from typing import Any, Final, Self
 
 import aiohttp
 from aiohttp import WSMsgType, web
 from yarl import URL
 
 from facechain.consensus.base.hashing import sha256
+from facechain.node.base.connection_garbage import CONNECTION_GARBAGE
 
 from .address_groups import host_and_port
 from .codec import disconnect_frame
 from .connection import MAX_WEBSOCKET_BYTES, PeerConnection, WebSocket
+from .dial_errors import dial_failure, dial_timeout
 from .errors import (
     ConnectFailed,
     DisconnectReason,
@@ -38,6 +41,7 @@ from .errors import (
     HandshakeRefused,
     HandshakeTimeout,
     ListenFailed,
+    SelfConnection,
     WireError,
     WrongNetwork,
 )
@@ -61,6 +65,7 @@ from .limits import (
 )
 from .listening import open_socket
 from .messages import HandshakeRole
+from .name_lookup import PeerResolver
 from .tls import TlsIdentity, client_context, server_context
 
 PATH: Final = "/p2p"
@@ -73,6 +78,10 @@ _CLOSING_TURNS: Final = 5
 """Number of event loop iterations to wait at shutdown, so that asyncio notices the ended sockets and closes them."""
 _ACCEPT_RETRY_SECONDS: Final = 1.0
 _BACKLOG: Final = 128
+_ROUTINE_REFUSALS: Final = frozenset(
+    {DisconnectReason.SELF_CONNECTION, DisconnectReason.DUPLICATE_CONNECTION}
+)
+"""The ends of a handshake with which a node has only checked where an address leads."""
 
 _log = logging.getLogger(__name__)
 
@@ -93,26 +102,35 @@ async def connect(
 ) -> PeerConnection:
     """Connect to a peer and run the handshake that authenticates both nodes.
 
+    If one of a name's addresses leads to this node itself, the others are tried.
+
     Raises:
         ConnectFailed: the address is unreachable, TLS failed, or it is not a facechain peer port.
         HandshakeError: either node refused the other; see the subclasses.
     """
-    client = _Client()
-    try:
-        websocket = await _upgrade(client.session, host, port, PATH, timeouts)
-        remote = websocket.get_extra_info("peername")
-        peer = await _initiate(websocket, local, timeouts)
-    except BaseException:
-        await client.aclose()
-        raise
-    return PeerConnection(
-        websocket=websocket,
-        peer=peer,
-        remote=(remote[0], remote[1]),
-        limits=limits,
-        timeouts=timeouts,
-        release=client.aclose,
-    )
+    resolver, has_found_itself = PeerResolver(), False
+    while True:
+        client = _Client(resolver)
+        try:
+            websocket = await _upgrade(client, host, port, PATH, timeouts)
+            remote = websocket.get_extra_info("peername")
+            peer = await _initiate(websocket, local, timeouts)
+        except BaseException as error:
+            await client.aclose()
+            if isinstance(error, SelfConnection) and resolver.rule_out(remote[0]):
+                has_found_itself = True
+                continue
+            if isinstance(error, ConnectFailed) and has_found_itself:
+                raise SelfConnection from error  # as for `localhost`, when the node listens only on IPv4
+            raise
+        return PeerConnection(
+            websocket=websocket,
+            peer=peer,
+            remote=(remote[0], remote[1]),
+            limits=limits,
+            timeouts=timeouts,
+            release=client.aclose,
+        )
 
 
 async def request_genesis(
@@ -154,8 +172,8 @@ async def _dialled(
 
     The socket is closed when the `with` block ends, even if the event loop stops immediately afterwards.
     """
-    async with contextlib.aclosing(_Client()) as client:
-        websocket = await _upgrade(client.session, host, port, path, timeouts)
+    async with contextlib.aclosing(_Client(PeerResolver())) as client:
+        websocket = await _upgrade(client, host, port, path, timeouts)
         dialled: socket.socket = websocket.get_extra_info("socket")
         try:
             yield websocket
@@ -173,13 +191,14 @@ class _Client:
     session leaves the connection to the garbage collector, so this class keeps the response and closes it too.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, resolver: PeerResolver) -> None:
+        self.resolver = resolver
         self._response: aiohttp.ClientResponse | None = None
         hooks = aiohttp.TraceConfig()
         hooks.on_request_end.append(self._on_response)
         hooks.on_request_redirect.append(self._on_response)
         self.session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=client_context(), force_close=True),
+            connector=aiohttp.TCPConnector(ssl=client_context(), force_close=True, resolver=resolver),
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             max_line_size=MAX_HTTP_LINE_BYTES,
@@ -204,6 +223,7 @@ class _Client:
         finally:
             if self._response is not None:
                 self._response.close()
+            CONNECTION_GARBAGE.note_ended()
 
 
 async def _initiate(
@@ -232,6 +252,18 @@ class _Pending:
     transport: asyncio.Transport | None = None
     """The TLS transport, which owns the socket once it exists. None until TLS is established."""
     settled: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class _PeerServer(web.Server):
+    """An aiohttp server that reports each connection that ends."""
+
+    def __init__(self, on_lost: Callable[[web.RequestHandler], None], **options: Any) -> None:
+        super().__init__(**options)
+        self._on_lost = on_lost
+
+    def connection_lost(self, handler: web.RequestHandler, exc: BaseException | None = None) -> None:
+        super().connection_lost(handler, exc)
+        self._on_lost(handler)
 
 
 class Listener:
@@ -300,8 +332,9 @@ class Listener:
     async def __aenter__(self) -> Self:
         context = server_context(self._identity)
         self._socket = await _listen(self._host, self._port)
-        self._server = web.Server(
-            self._handle,
+        self._server = _PeerServer(
+            self._on_lost,
+            handler=self._handle,
             access_log=None,
             auto_decompress=False,
             max_line_size=MAX_HTTP_LINE_BYTES,
@@ -374,6 +407,12 @@ class Listener:
         self._admissions[ticket] = task
         task.add_done_callback(lambda _: self._on_admission_done(ticket, pending))
 
+    def _on_lost(self, protocol: web.RequestHandler) -> None:
+        """Free the handshake slot of a client that has left, such as a health check over TLS."""
+        if (pending := self._pending.get(protocol)) is not None:
+            pending.settled.set()
+        CONNECTION_GARBAGE.note_ended()
+
     def _on_admission_done(self, ticket: int, pending: _Pending) -> None:
         """Clean up after an inbound socket's handshake has succeeded, failed or been cancelled.
 
@@ -382,6 +421,7 @@ class Listener:
         """
         self._places.release(ticket)
         del self._admissions[ticket]
+        CONNECTION_GARBAGE.note_ended()
         if pending.settled.is_set():
             return
         if pending.transport is not None:
@@ -409,6 +449,8 @@ class Listener:
                 await pending.settled.wait()
         except (OSError, TimeoutError) as error:
             _log.debug("inbound socket dropped during the handshake: %r", error)
+            # The error and its frames form a cycle that holds asyncio's TLS buffer of 256 KiB.
+            traceback.clear_frames(error.__traceback__)
         finally:
             del self._pending[protocol]
 
@@ -439,7 +481,7 @@ class Listener:
         except ConnectionError:  # the client has disconnected
             return web.Response(status=400)
         except HandshakeError as error:
-            level = logging.DEBUG if error.reason == DisconnectReason.SELF_CONNECTION else logging.INFO
+            level = logging.DEBUG if error.reason in _ROUTINE_REFUSALS else logging.INFO
             _log.log(level, "refused inbound %s: %s", host_and_port(remote[0], remote[1]), error)
             if self._on_refused is not None:
                 self._on_refused((remote[0], remote[1]), error)
@@ -518,11 +560,11 @@ async def _listen(host: str, port: int) -> socket.socket:
 
 
 async def _upgrade(
-    session: aiohttp.ClientSession, host: str, port: int, path: str, timeouts: Timeouts
+    client: _Client, host: str, port: int, path: str, timeouts: Timeouts
 ) -> aiohttp.ClientWebSocketResponse:
     try:
         async with asyncio.timeout(timeouts.connect_seconds):
-            return await session.ws_connect(
+            return await client.session.ws_connect(
                 URL.build(scheme="wss", host=host, port=port, path=path),
                 compress=0,
                 max_msg_size=MAX_WEBSOCKET_BYTES,
@@ -531,15 +573,10 @@ async def _upgrade(
                 timeout=aiohttp.ClientWSTimeout(ws_close=timeouts.close_seconds),
             )
     except TimeoutError:
-        raise ConnectFailed(
-            DisconnectReason.UNREACHABLE,
-            f"{host_and_port(host, port)} did not respond within {timeouts.connect_seconds:g} s",
-        ) from None
+        is_looking_up = client.resolver.is_unanswered
+        raise dial_timeout(host, port, timeouts.connect_seconds, is_looking_up=is_looking_up) from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
-        raise ConnectFailed(
-            DisconnectReason.UNREACHABLE,
-            f"cannot reach a facechain peer at {host_and_port(host, port)}: {error}",
-        ) from error
+        raise dial_failure(host, port, error) from error
 
 
 async def _shake_hands(

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Self, cast
 from aiohttp import WSMessage, WSMsgType
 
 from facechain.node.wire.connection import PeerConnection, WebSocket
-from facechain.node.wire.errors import ConnectFailed, DisconnectReason, SelfConnection
+from facechain.node.wire.errors import AlreadyConnected, ConnectFailed, DisconnectReason, SelfConnection
 from facechain.node.wire.handshake import HandshakeResult, LocalNode
 from facechain.node.wire.limits import ConnectionLimits, Timeouts
 from facechain.node.wire.messages import HandshakeRole, Service
@@ -133,11 +133,17 @@ async def connect(
     limits: ConnectionLimits,
     timeouts: Timeouts = DEFAULT_TIMEOUTS,
 ) -> PeerConnection:
-    """Connect as `wire.transport.connect` does; raises ConnectFailed, SelfConnection."""
+    """Connect as `wire.transport.connect` does; raises ConnectFailed, SelfConnection, AlreadyConnected."""
     loop = cast("ProcessLoop", asyncio.get_running_loop())
     node = cast("SimNode", loop.host)
     if (host, port) == node.endpoint:
         raise SelfConnection
+    other = node.world.network.hosts.get((host, port))
+    is_there = (
+        other is not None and other.up and not other.frozen and not node.world.network.is_cut(node, other)
+    )
+    if is_there and local.avoids(other.key):
+        raise AlreadyConnected(node_key=other.key)
     opened: asyncio.Future[Side | None] = loop.create_future()
     node.world.network.dial(node, (host, port), partial(_on_dialed, opened))
     side = await opened

@@ -59,7 +59,7 @@ async def live_node(
     """Run a node on free ports until the context ends; it is then shut down in order. `settings`: of `NodeConfig`."""
     config = NodeConfig(
         data_dir=folder,
-        listen=Endpoint(host="127.0.0.1", port=0),
+        listen=settings.pop("listen", Endpoint(host="127.0.0.1", port=0)),
         api=Endpoint(host="127.0.0.1", port=0),
         peers=tuple(peer.addresses.peer if isinstance(peer, LiveNode) else peer for peer in peers),
         mine=mining is not None,

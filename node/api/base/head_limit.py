@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias, cast
 from aiohttp import EMPTY_PAYLOAD, StreamReader, web
 from aiohttp.http import HttpProcessingError, HttpRequestParser, RawRequestMessage
 
+from facechain.node.base.connection_garbage import CONNECTION_GARBAGE
 from facechain.node.wire.limits import MAX_API_HEAD_BYTES
 
 _Parsed: TypeAlias = tuple[Sequence[tuple[RawRequestMessage, StreamReader]], bool, bytes]
@@ -30,6 +31,10 @@ class HeadLimitedConnection(web.RequestHandler):
         super().__init__(server, loop=asyncio.get_running_loop(), **options)
         # Only the parser knows where a body ends, and aiohttp has no public way to observe it.
         self._parser = cast("HttpRequestParser", _CountingParser(cast("HttpRequestParser", self._parser)))
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        super().connection_lost(exc)
+        CONNECTION_GARBAGE.note_ended()
 
 
 class _CountingParser:

@@ -79,7 +79,9 @@ class _NodeCollector:
         yield gauge(
             "single_server",
             "1 while this node mines all blocks and has no configured or recent peers, and therefore does not need any",
-            is_single_server(status, has_named_peers=bool(self._node.peer_control.named())),
+            is_single_server(
+                status, has_named_peers=any(not peer.is_itself for peer in self._node.peer_control.named())
+            ),
         )
         mempool = status["mempool"]
         yield gauge("mempool_statements", "Statements in the mempool", mempool["statements"])

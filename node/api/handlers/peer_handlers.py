@@ -104,12 +104,16 @@ async def delete_ban(request: web.Request) -> web.Response:
 
 
 def _named_view(peer: NamedPeer) -> JsonObject:
-    host, port = peer.endpoint
+    (host, port), error = peer.endpoint, peer.last_error
     return {
         "peer": str(Endpoint(host=host, port=port)),
         "connected": peer.connected,
         "failures": peer.failures,
         "last_success_ms": peer.last_success_ms,
+        "itself": peer.is_itself,
+        "last_error": None
+        if error is None
+        else {"code": error.reason, "reason": error.message, "cure": error.advice},
     }
 
 

@@ -20,7 +20,7 @@ from facechain.node.settings.genesis_file import GenesisDocument
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .image_registrations import checkpoint_view
-from .stale_tip import stale_tip_view, waiting_advice
+from .stale_tip import reported_height, stale_tip_view, waiting_advice
 from .upgrades import live_upgrade
 
 
@@ -52,6 +52,7 @@ def live_status(node: NodePort) -> JsonObject:
         "chainwork": f"{tree.tip.chainwork:x}",
         "best_header_height": tree.best_header.height,
         "best_known_height": status.best_known_height,
+        "reported_height": reported_height(node),
         "syncing": status.syncing,
         "progress": status.progress,
         "blocks_per_second": status.blocks_per_second,

@@ -32,6 +32,32 @@ def stale_tip_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
     return {"reason": f"the newest block is {duration_text(age_ms / 1_000)} old: {cause}", "cure": advice}
 
 
+def reported_height(node: NodePort) -> int | None:
+    """Return the greatest height above this node's tip that a peer reports, or None if there is none.
+
+    A peer can report anything, so use this only to word a message. Peers on a refused branch do not count.
+    """
+    height = max((peer.height for peer in node.peers() if not peer.split), default=0)
+    return height if height > node.chain.tree.tip.height else None
+
+
+def _undelivered_blocks(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
+    """Return the cause and the remedy if a peer reports more blocks, but none have arrived lately."""
+    if (height := reported_height(node)) is None or status.blocks_per_second:
+        return None
+    cause, own = (
+        f"a peer reports height {height}, but its blocks are not arriving",
+        node.chain.tree.tip.height,
+    )
+    if all(peer.pruned_below > own + 1 for peer in node.peers() if peer.height > own):
+        return f"{cause}, because it has pruned them", "add an archive node as a peer"
+    return cause, Step(
+        "if this node's height does not rise, check that the line to the peer passes large packets (a VPN may "
+        "need a smaller MTU), or add an archive node with ",
+        ADD_PEER,
+    )
+
+
 def waiting_advice(node: NodePort, status: RuntimeStatus) -> Step:
     """Return the one plan for a node that waits for its lost final blocks, or else for its peers. It names no path."""
     if (lost := status.lost_final_block) is None:
@@ -47,6 +73,8 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
         return "a clock seems wrong", clock.advice
     if status.lost_final_block is not None:
         return "this node has lost final blocks", waiting_advice(node, status)
+    if status.syncing and (undelivered := _undelivered_blocks(node, status)):
+        return f"this node is still catching up; {undelivered[0]}", undelivered[1]
     if status.syncing:
         return "this node is still catching up", "if its height does not rise, add an archive node as a peer"
     if not status.mining and any(peer.split for peer in node.peers()):
@@ -68,6 +96,8 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
             "this node's key is not allowed to sign the next block",
             "if the key does not have the producer role, run the command shown in the node's log, or start another producer",
         )
+    if undelivered := _undelivered_blocks(node, status):
+        return undelivered
     tree = node.chain.tree
     seconds = block_work(tree.context(tree.tip).bits) / (status.hash_rate or PLAIN_HASHES_PER_SECOND)
     if 1_000 * seconds > HARD_INTERVALS * node.chain.params.spacing_ms:

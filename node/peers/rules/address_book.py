@@ -237,6 +237,10 @@ class AddressBook:
         entry = self._entries.get((host, port))
         return 0 if entry is None else entry.failures
 
+    def clear_failures(self, host: str, port: int) -> None:
+        """Reset the count of an address's failed attempts, without recording a success."""
+        self._change(host, port, lambda entry: replace(entry, failures=0))
+
     def on_failure(self, host: str, port: int, *, before: int | None = None, is_online: bool = True) -> None:
         """Record a failed attempt to connect to an address.
 

@@ -5,9 +5,11 @@ from dataclasses import replace
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.audit.not_found_reliability import why_cut_off
 from facechain.node.api.views.stale_tip import stale_tip_view
+from facechain.node.maintenance.doctor_status_checks import examine_status
 from support.chain import make_genesis
-from support.commands import report
+from support.commands import output, report
 from support.lone_node import LoneNode
 
 DAY_MS = 86_400_000
@@ -38,3 +40,18 @@ def test_node_status_does_not_call_an_old_tip_up_to_date(node, capsys):
     text = report(capsys)
     assert "0, stalled" in text
     assert "warning: the newest block is 35 days old: no connected producer" in text
+
+
+@pytest.mark.parametrize("age_ms, state", [(0, "good"), (35 * DAY_MS, "warning")])
+def test_reported_height_changes_only_the_wording(node, capsys, age_ms, state):
+    node.node.clock.now_ms += age_ms
+    before = output(capsys, "node", "status")
+    node.node.connected = [replace(node.node.connected[0], height=70)]
+    assert run(["node", "status"]) == 0
+    text = report(capsys)
+    assert "but a peer reports height 70" in text
+    assert "up to date" not in text
+    assert "no connected producer" not in text
+    after = output(capsys, "node", "status")
+    assert why_cut_off(after) == why_cut_off(before)
+    assert [item.state for item in examine_status(after) if "height 70" in item.found] == [state]
