@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final
 
@@ -137,7 +138,10 @@ class ImageLoader:
         if is_copy:
             self._skip_duplicate(file, content)
             return
-        frame = self._finish(decode_image(file.path, data, self._resolution, cut=self._cut))
+        note = partial(self._census.transparent.append, file.path)
+        frame = self._finish(
+            decode_image(file.path, data, self._resolution, cut=self._cut, on_transparent=note)
+        )
         self._check_fits(file.path, frame)
         if self._once_anywhere:
             self._numbers[content] = self._originals.place(file.path, frame)

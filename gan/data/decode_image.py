@@ -20,6 +20,7 @@ from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELEN
 
 from facechain.gan.errors import DatasetError
 from facechain.media.pixels.open_image import (
+    GREY_16,
     ORIENTATION,
     TURNS,
     ImageUnreadable,
@@ -73,14 +74,24 @@ SHRINKING: Final = (1, 2, 4, 8)
 STRIP_ROWS: Final = 16
 """A large image is downscaled in horizontal strips, to save memory. Each strip yields this many rows."""
 
+ALPHA_ROWS: Final = 512
+NEARLY_OPAQUE: Final = 250
+"""Resizing and lossy compression leave alpha values just below 255, which hide nothing."""
+
 
 def decode_image(
-    name: str, data: bytes, resolution: int | None, *, cut: Cut | None = None, convert: Convert = to_rgb
+    name: str,
+    data: bytes,
+    resolution: int | None,
+    *,
+    cut: Cut | None = None,
+    convert: Convert = to_rgb,
+    on_transparent: Callable[[], object] | None = None,
 ) -> Pixels:
     """Decode a file to upright uint8 RGB (H, W, 3). With a resolution, crop its central square and resize it.
 
     `cut` chooses another square than the central one. `convert` replaces the conversion to RGB, except for a
-    very large image.
+    very large image. `on_transparent` is called if the image has transparent areas.
 
     Raises:
         DatasetError: the file is not an image, is damaged, or needs too much memory to decode.
@@ -90,6 +101,8 @@ def decode_image(
             warnings.simplefilter("ignore")  # about metadata, mostly
             with open_with_pillow(data) as image:
                 colour = _decode(name, image, resolution, convert)
+                if on_transparent is not None and _has_transparent_areas(image):
+                    on_transparent()
     except ImageUnreadable as error:
         is_other = error.code == "image-format"
         reason = "it is not an image" if is_other else error.message
@@ -138,6 +151,21 @@ def _decode(name: str, image: ImageFile, resolution: int | None, convert: Conver
     turn = find_orientation(image)
     colour = _shrunk(image, factor) if factor > 1 else convert(image)
     return colour if turn is None else colour.transpose(turn)
+
+
+def _has_transparent_areas(image: Image.Image) -> bool:
+    """Return whether any pixel is visibly transparent. It works in strips, to save memory."""
+    if not image.has_transparency_data:
+        return False
+    for top in range(0, image.height, ALPHA_ROWS):
+        strip = image.crop((0, top, image.width, min(image.height, top + ALPHA_ROWS)))
+        if strip.mode.startswith(GREY_16):
+            is_transparent = (np.asarray(strip) == image.info["transparency"]).any()
+        else:
+            is_transparent = np.asarray(strip.convert("RGBA").getchannel("A")).min() < NEARLY_OPAQUE
+        if is_transparent:
+            return True
+    return False
 
 
 def _shrunk(image: Image.Image, factor: int) -> Image.Image:
