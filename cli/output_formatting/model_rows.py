@@ -33,7 +33,9 @@ _NO_RECORD: Final = "no record"
 _EPSILON_MAX: Final = 1e6
 _TRAINING_DETAILS_MAX: Final = 3
 """The text output lists a model's training settings only if there are at most this many."""
-_TECHNICAL_DATA_DETAILS: Final = frozenset({"heldout_images", "heldout_share", "resizer", "training_images"})
+_TECHNICAL_DATA_DETAILS: Final = frozenset(
+    {"heldout_images", "heldout_share", "name_kind", "resizer", "training_images"}
+)
 """The details of a data set's stage that only --json shows."""
 
 

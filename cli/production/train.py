@@ -130,7 +130,7 @@ class _RecipeOptions:
     cls=SectionedCommand,
     sections={
         USUAL: ["--data", "--out", "--preset", "--from", "--images", "--resume", "--device", "--dry-run"],
-        "Data": ["--holdout-share", "--folders-are-people", "--detector"],
+        "Data": ["--data-name", "--holdout-share", "--folders-are-people", "--detector"],
         "Differential privacy": ["--dp-epsilon", "--dp-delta", "--dp-unit"],
         "Details of the run": [
             "--set",
@@ -151,6 +151,12 @@ class _RecipeOptions:
     "--data", help="Folder or zip of aligned faces, as written by `facechain crop`, or CelebA's root folder."
 )
 @path_option("--out", help="Run folder.")
+@click.option(
+    "--data-name",
+    metavar="NAME",
+    help="Public name of the training data, which goes on the chain permanently with the generator's batches. "
+    "With --resume, it replaces the run's name. [default: a neutral name]",
+)
 @click.option(
     "--preset",
     type=click.Choice(PRESETS),
@@ -239,6 +245,7 @@ def train(
     dry_run: bool,
     device: str,
     as_json: bool,
+    data_name: str | None = None,
 ) -> int:
     """Train a generator on real faces.
 
@@ -250,6 +257,7 @@ def train(
     code 130. Use --resume to continue; on a CPU, the result is exactly the same as without the interruption. To use
     several GPUs, start training with `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
+    from facechain.gan.data.data_name import DataName
     from facechain.gan.training.auto_resume import has_run_to_resume
     from facechain.gan.training.distributed import ALONE
     from facechain.gan.training.resumed_settings import read_resumed_settings
@@ -282,6 +290,7 @@ def train(
             TrainingAdvice,
             config=config,
             data=data,
+            data_name=None if data_name is None else DataName.chosen(data_name).text,
             start=start,
             holdout_share=holdout_share,
             checkpoint_images=checkpoint_images,
@@ -336,6 +345,7 @@ def _rehearse(
     from facechain.gan.metrics.record_run_quality import evaluated_count
     from facechain.gan.model.checkpoints import copy_to_resume, state_to_resume
     from facechain.gan.model.config import Family
+    from facechain.gan.privacy.dataset_warnings_before_training import data_warnings
     from facechain.gan.training.distributed import ALONE
 
     config = options.config
@@ -346,6 +356,8 @@ def _rehearse(
     elif config.generator.family is Family.PORTRAIT:
         with explaining_lack_of_memory():
             faces = load_faces(options.data, config.generator.resolution, people=config.people)
+        for warning in data_warnings(faces, config.privacy.unit, checks_framing=False):
+            say_warning(warning)
         training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
         if evaluate:
             evaluated_count(evaluate, training=len(training), held_out=len(held_out))
@@ -378,7 +390,10 @@ def _open_run(
         make_run = _run_maker(
             config, out, data, faces, options.detector, device=where, group=group, resume=resume
         )
-        return make_run(holdout_share=options.holdout_share, compiled=compiled, start=weights), faces
+        run = make_run(
+            holdout_share=options.holdout_share, compiled=compiled, start=weights, data_name=options.data_name
+        )
+        return run, faces
 
 
 def _run_maker(

@@ -52,6 +52,7 @@ class TrainingAdvice:
     detector: Path | None
     device: str
     processes: int
+    data_name: str | None = None
 
     @property
     def _named_out(self) -> Path:
@@ -138,6 +139,7 @@ class TrainingAdvice:
             words += ["--from", name]
         words += ["--images", str(config.total_images)]
         for option, value, default in (
+            ("--data-name", self.data_name, None),
             ("--seed", config.seed, 0),
             ("--holdout-share", self.holdout_share, DEFAULT_HOLDOUT_SHARE),
             ("--checkpoint-images", self.checkpoint_images, DEFAULT_CHECKPOINT_IMAGES),

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TERMS, TRAINED_FROM
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.data_name import DataName
 from facechain.gan.data.reading_rules import ReadingRules, recorded_rules
 from facechain.gan.data.training_files import DATASET_FILE
 from facechain.gan.errors import ProducerError
@@ -144,5 +145,8 @@ def _data_record(run: Path) -> tuple[StageRecord, ...]:
         known = read_document(run / DATASET_FILE) or {}
         facts, digest = {name: known[name] for name in _DATA_FACTS}, bytes.fromhex(str(known["digest"]))
         facts |= (recorded_rules(run) or ReadingRules.FIRST).stage_facts()
-        return (make_record(StageType.DATASET, str(known["source"]), facts, source=None, artifact=digest),)
+        name = DataName.saved_in(known)
+        return (
+            make_record(StageType.DATASET, name.text, facts | name.details(), source=None, artifact=digest),
+        )
     return ()

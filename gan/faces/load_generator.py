@@ -34,6 +34,7 @@ from facechain.media.built_in_generators import (
     GENERATORS,
 )
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.local_names import FILE_FORMAT
 
 from .onnx_generator import (
     EXPORT_ADVICE,
@@ -145,7 +146,7 @@ def records_naming(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tup
         return without_plain_digests(stages)
     printable = "".join(filter(str.isprintable, loaded.path.stem)).encode()[:MAX_NAME_BYTES]
     name = printable.decode(errors="ignore").strip() or "unnamed"
-    facts = {"format": file_format(loaded)}
+    facts = {FILE_FORMAT: file_format(loaded)}
     if ancestor := built_in_ancestor(loaded):
         facts[TRAINED_FROM] = ancestor
     return (make_record(StageType.TRAINING, name, facts, source=None, artifact=loaded.digest),)

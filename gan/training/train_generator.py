@@ -35,6 +35,7 @@ from PIL import Image
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.audit.privacy_claims import ARTIFACT_KIND, SALTED_COMMITMENT
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.data_name import DataName
 from facechain.gan.data.dataset_comparison import FILES, as_run_read, describe_split_fault, differences
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import RESIZER
@@ -84,6 +85,7 @@ from .dp.secret_noise import SecretFolder
 from .fine_tune_on_feature_sums import AdaptingTrainer
 from .loop import Tick, train
 from .moment_matching import MatchingTrainer
+from .run_data_name import rename_data, stored_data_name
 from .run_verdict import RunVerdict
 from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
 from .starting_weights import StartingWeights, keep_ancestor, kept_ancestor
@@ -141,6 +143,7 @@ class TrainingRun:
         compiled: speed up training with `torch.compile`.
         grace_images: number of initial training images during which mode collapse is ignored.
         start: trained weights that a new run begins with; a resumed one has its own.
+        data_name: the public name of the data. By default, a new run uses a neutral one, and a resumed run keeps its own.
     """
 
     result_file = GENERATOR_FILE
@@ -159,7 +162,9 @@ class TrainingRun:
         compiled: bool = False,
         grace_images: int = GRACE_IMAGES,
         start: StartingWeights | None = None,
+        data_name: str | None = None,
     ) -> None:
+        chosen = None if data_name is None else DataName.chosen(data_name)
         newest = state_to_resume(folder, resume=resume)
         if newest is not None:
             faces = as_run_read(faces, folder)
@@ -195,7 +200,10 @@ class TrainingRun:
         self._variety = 0.0
         if newest is None:
             self.trainer.start_from(start)
+        self._data_name = chosen or (DataName() if newest is None else stored_data_name(folder))
         self._prepare(newest)
+        if chosen is not None and newest is not None and group.leads:
+            rename_data(folder, chosen)
         self._has_state = newest is not None
         if group.leads:
             write_training_list(folder, self.training)
@@ -281,7 +289,7 @@ class TrainingRun:
                 **self._dataset_facts(),
                 FILES: self._faces.census.facts() | {READING_RULES: int(self._faces.rules)},
             }
-            write_file(self.folder / DATASET_FILE, canonical_json(facts))
+            write_file(self.folder / DATASET_FILE, canonical_json(self._data_name.added_to(facts)))
             return
         self._check_data()
         state = load_state(newest)
@@ -337,7 +345,6 @@ class TrainingRun:
             "heldout_share": self.holdout_share,
             "resolution": self._faces.resolution,
             "resizer": RESIZER,
-            "source": self._faces.source,
         }
 
     def run(
@@ -476,14 +483,13 @@ class TrainingRun:
 
     def _stages(self, model: bytes) -> tuple[StageRecord, ...]:
         facts = self._dataset_facts()
-        name = facts.pop("source")
         digest = str(facts.pop("digest"))
         artifact = bytes.fromhex(digest)
-        facts |= self._faces.rules.stage_facts()
+        facts |= self._faces.rules.stage_facts() | self._data_name.details()
         if self.config.privacy.active:
             artifact = SecretFolder.of(self.folder).commit(digest)
             facts[ARTIFACT_KIND] = SALTED_COMMITMENT
-        dataset = make_record(StageType.DATASET, str(name), facts, source=None, artifact=artifact)
+        dataset = make_record(StageType.DATASET, self._data_name.text, facts, source=None, artifact=artifact)
         start = {
             "start_sha256": self.config.start_sha256,
             "start_parts": self.config.start_parts,
