@@ -23,7 +23,12 @@ from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.node_requests import NodeRefused, retries_of
 from facechain.client.base.responses import Receipt
 from facechain.client.submitting.checks.private_digest import digest_warnings, signed_digest_warning
-from facechain.client.submitting.checks.withdrawn_models import check_models, known_stages, named_stages
+from facechain.client.submitting.checks.withdrawn_models import (
+    check_models,
+    known_stages,
+    named_stages,
+    renamed_stages,
+)
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
@@ -292,9 +297,9 @@ class StatementSender:
             known_stages, self.batch.outbox, self.batch.genesis.network_id, self.batch.keys[0], stages
         )
         ids |= {item.label: item.id for item in self.progress.stages if item.id is not None}
-        await check_models(
-            self._client, stages, ids, named_stages(self.batch.draft), self.batch.outbox.data_dir
-        )
+        outbox, named = self.batch.outbox, named_stages(self.batch.draft)
+        renamed = await renamed_stages(self._client, outbox, self.batch.keys[0], stages, ids)
+        await check_models(self._client, stages, ids, named, outbox.data_dir, renamed=renamed)
         self._are_models_checked = True
 
     async def _check_not_withdrawn(self, item: StatementProgress, header: BatchHeader | None) -> None:

@@ -19,7 +19,9 @@ from facechain.client.submitting.outbox.store import drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.steps import Command, Step, joined
-from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.enums_and_permissions import Kind
+
+from .renamed_stages import STAGE_NAMES, earlier_stages
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -27,7 +29,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Draft, Outbox
 
 _CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})
-_NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}
 
 
 class ModelWithdrawnError(BatchWithdrawn):
@@ -56,17 +57,30 @@ def known_stages(
     return ids
 
 
+async def renamed_stages(
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], ids: Mapping[str, bytes]
+) -> list[bytes]:
+    """Return the ids under which `author` registered the same data or weights with another name.
+
+    A stage that the author has dropped from the outbox is left out, since that is the way to register it afresh.
+    """
+    earlier = await earlier_stages(client, author, stages, ids)
+    return [stage.id for stage in earlier if outbox.knows_stage(stage.id)]
+
+
 async def check_models(
     client: NodeApi,
     stages: Sequence[StageDraft],
     ids: Mapping[str, bytes],
     named: Iterable[str],
     data_dir: Path | None = None,
+    *,
+    renamed: Iterable[bytes] = (),
 ) -> None:
     """Raise `ModelWithdrawnError` if an audit would report images that name these stages as withdrawn.
 
     `named` has labels of `stages`, or ids. `ids` gives the id of each of `stages` that would be reused.
-    The advised commands name `data_dir`.
+    `renamed` is the result of `renamed_stages`. The advised commands name `data_dir`.
     """
     inputs = {stage.label: stage.inputs for stage in stages}
     waiting, seen = list(named), set[str]()
@@ -80,11 +94,17 @@ async def check_models(
             waiting += inputs.get(name, ())
         else:
             withdrawn |= {step.hash("id"): step for step in _withdrawn_steps(provenance)}
+    own = set(ids.values())
+    for earlier in renamed:
+        if (provenance := await _fetch_provenance(client, earlier)) is not None:
+            steps = _withdrawn_steps(provenance)  # those that it builds on are judged by themselves
+            withdrawn.update((earlier, step) for step in steps if step.hash("id") == earlier)
+            own.add(earlier)
     if withdrawn:
         reasons = [await _describe(client, step) for step in withdrawn.values()]
         raise ModelWithdrawnError(
             f"{', and '.join(reasons)}; new images would be withdrawn too",
-            advice=_advice(list(withdrawn), data_dir, are_own=withdrawn.keys() <= set(ids.values())),
+            advice=_advice(list(withdrawn), data_dir, are_own=withdrawn.keys() <= own),
         )
 
 
@@ -100,7 +120,8 @@ async def check_planned_model(
         return
     try:
         ids = known_stages(outbox, (await client.status()).network_id, author, stages)
-        await check_models(client, stages, ids, [model], outbox.data_dir)
+        renamed = await renamed_stages(client, outbox, author, stages, ids)
+        await check_models(client, stages, ids, [model], outbox.data_dir, renamed=renamed)
     except ModelWithdrawnError:
         raise
     except ClientError:
@@ -127,7 +148,7 @@ def _withdrawn_steps(provenance: Fields) -> list[Fields]:
         step.hash("id") == provenance.hash("id") and step.text("kind") != Kind.STAGE.label for step in steps
     ):
         return []
-    return [step for step in steps if step.flag("retracted") and step.text("step") in _NAMES]
+    return [step for step in steps if step.flag("retracted") and step.text("step") in STAGE_NAMES]
 
 
 async def _describe(client: NodeApi, step: Fields) -> str:
@@ -135,7 +156,7 @@ async def _describe(client: NodeApi, step: Fields) -> str:
     provenance = await _fetch_provenance(client, step.hash("id"))
     texts = () if provenance is None else (item.text("text") for item in provenance.objects("reasons"))
     how = next(iter(texts), "it was withdrawn")
-    return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) cannot be used, because {how}"
+    return f"{STAGE_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) cannot be used, because {how}"
 
 
 def _advice(withdrawn: Sequence[bytes], data_dir: Path | None, *, are_own: bool) -> str:

@@ -500,11 +500,7 @@ class Outbox:
 
         Return whether the outbox knew that statement.
         """
-        files = [
-            path
-            for path in (self.root / "stages").glob("[0-9a-f]*")
-            if path.read_bytes() == statement.hex().encode("ascii")
-        ]
+        files = self._stage_files(statement)
         for batch in self.batches():
             with suppress(CheckFailedError, DecodeError):  # a damaged batch cannot be sent
                 if not (batch.receipt() or {}).get("complete"):
@@ -516,6 +512,18 @@ class Outbox:
             path.unlink(missing_ok=True)
             sync_folder(path.parent)
         return bool(files)
+
+    def knows_stage(self, statement: bytes) -> bool:
+        """Return whether later batches would name the stage with this id, because nobody has dropped it."""
+        return bool(self._stage_files(statement))
+
+    def _stage_files(self, statement: bytes) -> list[Path]:
+        found = []
+        for path in (self.root / "stages").glob("[0-9a-f]*"):
+            with suppress(FileNotFoundError):  # a running producer may remove it
+                if path.read_bytes() == statement.hex().encode("ascii"):
+                    found.append(path)
+        return found
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
         return self.root / "stages" / sha256(network + author + sha256(payload)).hex()

@@ -1,0 +1,85 @@
+"""Finds out whether a key has already registered a batch's training data or model under another name.
+
+A stage with a new name is a new statement, which a withdrawal of the earlier one does not cover. The two are matched
+by the hash of the data or of the weights. This guards against the author's mistake, so the node's answer is trusted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.errors import NotFoundError
+from facechain.client.base.responses import Fields
+from facechain.consensus.base.hashing import ZERO_HASH
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.dataset.local_names import NAME_KIND
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.provenance_stages import StageDraft
+
+STAGE_NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}
+PAGE_STAGES: Final = 100
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierStage:
+    """A registered stage that describes the same data or weights as a new one."""
+
+    id: bytes
+    stage_type: StageType
+    name: str
+    is_renamed: bool
+    """False for a model that keeps its name, but needs a new stage because its data has one."""
+
+    @property
+    def warning(self) -> str:
+        return (
+            f'this key has already registered {STAGE_NAMES[self.stage_type.label]} as "{self.name}" (stage '
+            f"{self.id.hex()}). That name stays public, and a withdrawal must name both that stage and the new one"
+        )
+
+
+async def earlier_stages(
+    client: NodeApi, author: bytes, stages: Sequence[StageDraft], known: Mapping[str, bytes]
+) -> list[EarlierStage]:
+    """Return the stages of `author` that `stages` would register again because of a new name.
+
+    `known` has the labels of those `stages` that would be reused as they are.
+    """
+    found: list[EarlierStage] = []
+    for stage in stages:
+        if stage.label in known or stage.stage_type.label not in STAGE_NAMES or stage.artifact == ZERO_HASH:
+            continue
+        inputs = [known[label].hex() if label in known else label for label in stage.inputs]
+        async for statement, earlier in _with_same_artifact(client, author, stage):
+            name, kind = earlier.text("name"), (earlier.content.get("details") or {}).get(NAME_KIND)
+            is_renamed = (name, kind) != (stage.name, dict(stage.details).get(NAME_KIND))
+            if is_renamed or inputs != earlier.content.get("inputs"):
+                found.append(
+                    EarlierStage(id=statement, stage_type=stage.stage_type, name=name, is_renamed=is_renamed)
+                )
+    return found
+
+
+async def _with_same_artifact(
+    client: NodeApi, author: bytes, stage: StageDraft
+) -> AsyncIterator[tuple[bytes, Fields]]:
+    """Yield the id and the content of each stage by `author` with the type and the hash of `stage`."""
+    query = {"step": stage.stage_type.label, "author": author.hex(), "limit": str(PAGE_STAGES)}
+    before: int | None = None
+    with suppress(NotFoundError):  # the earliest releases have no such route
+        while True:
+            position = {} if before is None else {"before": str(before)}
+            page = Fields.of("stages", await client.get("/v1/stages", query | position))
+            for item in page.objects("stages"):
+                content = Fields.of("stage", item.content.get("stage") or {})
+                if content.content.get("artifact") == stage.artifact.hex():
+                    yield item.hash("id"), content
+            following = page.optional_number("next_before")
+            if following is None or (before is not None and following >= before):
+                return
+            before = following
