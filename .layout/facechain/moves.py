@@ -1399,7 +1399,12 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "HIDDEN_NAMES": "media.marks.facts.prompts_hidden_in_pixels:HIDDEN_NAMES",
         "TELLING_BYTES": "DISTINCTIVE_TEXT_BYTES",
     },
-    "media.marks.refuse_anonymized_images": {"refusal": "anonymized_image_error"},
+    "media.marks.refuse_anonymized_images": {
+        "FORMAT": "media.files.file_origin:ANONYMIZATION_FORMAT",
+        "RECORD_FILE": "media.files.file_origin:ANONYMIZATION_FILE",
+        "record_above": "media.files.file_origin:anonymization_record_above",
+        "refusal": "anonymized_image_error",
+    },
     "media.marks.signing": {
         "COMMAND_SECONDS": "media.marks.signatures.sign_command:COMMAND_SECONDS",
         "HASHES": "media.marks.certificates:HASHES",

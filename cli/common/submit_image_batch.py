@@ -85,12 +85,14 @@ def submit_request(
     may_ask: bool = False,
     must_ask: bool = False,
     said: Collection[str] = (),
+    is_just_produced: bool = False,
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Register a batch of images with the key `request.key_name`, and return the receipt.
 
     A warning is printed for each likely mistake. `warn_and_ask` explains `may_ask` and `must_ask`.
-    `said` has the warnings that the user has already seen, which appear only in the receipt.
+    `said` has the warnings that the user has already seen, which appear only in the receipt. If the batch
+    `is_just_produced`, the running command is not suggested with another privacy level, since its folder is written.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -107,6 +109,8 @@ def submit_request(
         if has_model and request.upload and not request.is_private and RISKS not in said:
             say_warning(f"{RISKS}")
         new = [mistake for mistake in mistakes if mistake.warning not in said]
+        if is_just_produced:
+            new = [replace(item, options=()) if item.is_about_privacy else item for item in new]
         warn_and_ask(new, may_ask=may_ask, must_ask=must_ask, folder=folder)
         reporter.note_shown(mistake.warning for mistake in new)
 
@@ -173,6 +177,7 @@ def warn_and_ask(
     may_ask: bool,
     must_ask: bool = False,
     folder: BatchFolder | None = None,
+    question: str = "Sign the batch as it is? This cannot be undone.",
 ) -> None:
     """Print a warning for each mistake and, where a question is due, list the batch `folder` and ask whether to sign.
 
@@ -198,7 +203,7 @@ def warn_and_ask(
             advice="if the list above is right, add --yes",
         )
     say_meant_command(mistakes, folder)
-    confirm_signing("Sign the batch as it is? This cannot be undone.", is_waived=False)
+    confirm_signing(question, is_waived=False)
 
 
 def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:

@@ -16,6 +16,7 @@ from facechain.cli.common.options import api_option, data_dir_option, examples, 
 from facechain.cli.common.output import emit, say, say_left_out, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import confirm_signing, yes_option
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
 from facechain.cli.help_pages import USUAL
@@ -33,7 +34,15 @@ if TYPE_CHECKING:
 @click.command(
     cls=WatermarkCommand,
     sections={
-        USUAL: ["--out", "--watermark", "--model", "--model-version", "--remove-prompts", "--source-type"],
+        USUAL: [
+            "--out",
+            "--watermark",
+            "--model",
+            "--model-version",
+            "--remove-prompts",
+            "--source-type",
+            "--yes",
+        ],
         "Manifest contents": ["--author", "--network", "--model-weights", "--generator"],
         "Watermark": [
             "--watermark-strength",
@@ -113,6 +122,7 @@ if TYPE_CHECKING:
     "are kept.",
 )
 @mark_signer_options
+@yes_option
 @api_option
 @data_dir_option
 @json_option
@@ -134,6 +144,7 @@ def mark(
     api: str,
     data_dir: DataDir,
     as_json: bool,
+    yes: bool = False,
 ) -> None:
     """Mark images as AI-generated, with Content Credentials.
 
@@ -178,8 +189,14 @@ def mark(
             watermark=watermarks is not None,
             on_progress=progress,
             on_left_out=say_left_out,
+            on_real_faces=partial(_ask_about_real_faces, is_waived=yes or as_json),
         )
     _print(report, as_json=as_json)
+
+
+def _ask_about_real_faces(warning: str, *, is_waived: bool) -> None:
+    say_warning(warning)
+    confirm_signing("Mark them as AI-generated all the same?", is_waived=is_waived)
 
 
 def _options(

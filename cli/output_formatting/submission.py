@@ -27,7 +27,7 @@ _NOTHING_LEFT: Final = "no images are left, so nobody can fetch this batch"
 _PUBLISHED_AS: Final = {
     "published": "public: anyone can download the images",
     "unpublished": "unpublished: the hashes are public, and no node serves the images",
-    "private": "private: only exact hashes are public",
+    "private": "private: only exact hashes and the batch's description are public",
     "encrypted": "encrypted: only viewers you choose can open the images",
 }
 

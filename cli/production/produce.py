@@ -27,6 +27,7 @@ from facechain.cli.common.watermark_options import WatermarkCommand
 from facechain.cli.errors import UsageError, changed_command
 from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.node.base.interpreter_tuning import tuned_interpreter
+from facechain.node.settings.data_dir import known_network
 
 from .produce_options import SECTIONS, ProducerOptions, check_options, produce_options
 from .produce_output import print_batch, print_warnings, say_seed_file
@@ -45,6 +46,8 @@ if TYPE_CHECKING:
     from facechain.client.submitting.likely_mistakes import LikelyMistake
     from facechain.gan.batch.producer import BatchProducer
     from facechain.node.settings.data_dir import DataDir
+
+_GO_ON = "Make the batch all the same?"
 
 
 @click.command(
@@ -95,17 +98,22 @@ def produce(
         )
         with until_stopped(), _open_producer(options, target.data_dir, key, out, schedule) as producer:
             print_warnings(producer, out)
+            mistakes = _source_mistakes(producer, target)
+            warn_and_ask(mistakes, may_ask=not (yes or as_json), question=_GO_ON)
             warn_and_ask(_framing_mistakes(producer), may_ask=False)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
     opening = _open_producer(options, target.data_dir, key, out, schedule, api=target.api if submit else None)
     with opening as producer, ExitStack() as run:
         warnings, may_ask, confirmed = print_warnings(producer, out), not (yes or as_json), []
+        mistakes = _source_mistakes(producer, target)
         if submit and key and not out.exists():
-            confirmed = _check_plan(producer, target, key, predecessor, may_ask=may_ask)
+            confirmed = _check_plan(producer, target, key, predecessor, mistakes, may_ask=may_ask)
         else:  # nothing is signed, or the folder is written and its submission asks
+            warn_and_ask(mistakes, may_ask=may_ask, question=_GO_ON)
             warn_and_ask(_framing_mistakes(producer), may_ask=False)
-        warnings += (mistake.warning for mistake in _framing_mistakes(producer))
+        warnings += (mistake.warning for mistake in (*mistakes, *_framing_mistakes(producer)))
+        confirmed += _repeated_on_submitting(producer, out)
         with moving_bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
@@ -118,23 +126,63 @@ def produce(
         if submit and key:
             # The folder records whether the batch is private.
             request = replace(batch_options.request(key, wait), images=out, private=False)
-            receipt = submit_request(request, target, may_ask=may_ask, said=[*warnings, *confirmed])
+            receipt = submit_request(
+                request, target, may_ask=may_ask, said=[*warnings, *confirmed], is_just_produced=True
+            )
         print_batch(producer, batch, receipt, warnings, cluster_sizes=sizes, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
 
 
 def _check_plan(
-    producer: "BatchProducer", target: SubmissionTarget, key: str, predecessor: bytes | None, *, may_ask: bool
+    producer: "BatchProducer",
+    target: SubmissionTarget,
+    key: str,
+    predecessor: bytes | None,
+    of_source: "list[LikelyMistake]",
+    *,
+    may_ask: bool,
 ) -> list[str]:
     """Check the planned batch before any face is generated, and ask about the user's likely mistakes.
 
     A withdrawn model is refused. Returns the warnings that the submission need not ask about again.
     """
     check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-    mistakes = [*_framing_mistakes(producer), *find_version_mistakes(producer, target, predecessor)]
+    mistakes = [
+        *of_source,
+        *_framing_mistakes(producer),
+        *find_version_mistakes(producer, target, predecessor),
+    ]
     warn_and_ask(mistakes, may_ask=may_ask)
     return [UNRELIABLE_COMPARISON, *(mistake.warning for mistake in mistakes)]
+
+
+def _source_mistakes(producer: "BatchProducer", target: SubmissionTarget) -> "list[LikelyMistake]":
+    """Return the warnings about real faces among the images, and about local names that would become public."""
+    from facechain.client.submitting.checks.public_names import unregistered_names
+    from facechain.client.submitting.likely_mistakes import local_name_mistake, real_face_mistakes
+
+    source, options = producer.source, producer.description.options
+    names = (
+        [] if options.model_statement else source.local_names
+    )  # the batch then has no records of its model
+    network = known_network(target.data_dir) if names else None
+    return [
+        *real_face_mistakes(source.real_faces),
+        *(
+            local_name_mistake(name, is_private=not options.public, renaming=source.renaming_advice())
+            for name in unregistered_names(target.outbox, network, names)
+        ),
+    ]
+
+
+def _repeated_on_submitting(producer: "BatchProducer", out: Path) -> list[str]:
+    """Return the warnings of `_source_mistakes` as the submission of the folder `out` words them."""
+    from facechain.media.files.file_origin import real_faces_warning
+
+    source = producer.source
+    real_faces = [real_faces_warning([str(out)])] if source.real_faces else []
+    return [*real_faces, *(name.warning() for name in source.local_names)]
 
 
 def _framing_mistakes(producer: "BatchProducer") -> "list[LikelyMistake]":

@@ -19,7 +19,6 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from facechain.media.dataset import layout
 from facechain.media.dataset.batch_file import FORMAT, parse_batch_file
-from facechain.media.dataset.crop_folders import crop_folders
 from facechain.media.dataset.folder_damage import REPAIR_ADVICE
 from facechain.media.dataset.image_groups import ImageGroup, group_images
 from facechain.media.dataset.layout import (
@@ -30,6 +29,7 @@ from facechain.media.dataset.layout import (
     STAGE_FILE,
     find_batches,
 )
+from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES, origin_of_source
 from facechain.media.files.file_sources import Source, SubSource
 from facechain.media.watermark.registration_code import NUMBERING_FILE
 
@@ -143,7 +143,7 @@ class BatchFolder:
     unregistered_in_shards: tuple[str, ...] = ()
     """The paths of the images in shards that the author's patterns keep from being registered."""
     crop_folders: tuple[str, ...] = ()
-    """The folders from `facechain crop` that the batch has files of."""
+    """The folders with real faces from `facechain crop` that the batch has files of."""
 
     @property
     def junk_files(self) -> tuple[str, ...]:
@@ -302,7 +302,7 @@ def read_plain_images(
         return replace(folder, public=False, stages=replacement, model=replacement[0].label, models=models)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
     groups = () if isinstance(source, ListedImages) else tuple(group_images(names))
-    crops = tuple(crop_folders(path, source))
+    crops = origin_of_source(source, source.paths if isinstance(source, ListedImages) else [path]).real_faces
     return _with_marked_model(
         replace(folder, composites=kinds, image_groups=groups, crop_folders=crops),
         {image.model for image in images},
@@ -439,6 +439,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         model=facts.reference("model", stages),
         clustering=facts.reference("clustering", stages),
         filter=facts.reference("filter", stages),
+        crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else (),
     )
 
 

@@ -31,6 +31,11 @@ class ListedImages:
         self.litter: tuple[str, ...] = ()
         self.names = tuple(f"{number:08d}.png" for number in range(len(images)))
 
+    @property
+    def paths(self) -> list[Path]:
+        """The images that were given as paths."""
+        return [image for image in self._images if isinstance(image, Path)]
+
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         image = self.image(name)
         if isinstance(image, Path):

@@ -29,9 +29,9 @@ from facechain.media.anonymization.anonymization_json import (
     SHEET_FILE,
     AnonymizationRecord,
 )
+from facechain.media.files.file_origin import anonymization_record_above
 from facechain.media.files.file_sources import Source, read_path
 from facechain.media.marks.generator_model import Model
-from facechain.media.marks.refuse_anonymized_images import record_above
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
@@ -138,7 +138,7 @@ def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
     Raise BatchRejected if the images were given as a list, and are not all below the same such file.
     """
     given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
-    files = {record_above(item) if isinstance(item, Path) else None for item in given}
+    files = {anonymization_record_above(item) if isinstance(item, Path) else None for item in given}
     if len(files) > 1:
         raise BatchRejected(
             "the list has anonymised photographs mixed in with other images",

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import nullcontext
 from functools import partial
 from itertools import chain, repeat
 
-from facechain.media.dataset.secret_files import START_BYTES, SecretSearch, may_be_sheet
+from facechain.media.dataset.secret_files import START_BYTES, SecretSearch
+from facechain.media.files.file_origin import may_be_sheet
 from facechain.media.files.file_sources import Source
 from facechain.media.files.image_finder import join_names
 
@@ -33,9 +35,10 @@ def check_no_sheet(source: Source, names: Iterable[str], secrets: SecretSearch) 
 
 
 def check_plain_folder(batch: BatchFolder) -> None:
-    """Raise BatchRejected if a folder without a file list has a sheet of real faces among its images."""
+    """Raise BatchRejected if a batch without a file list has a sheet of real faces among its images."""
     if names := list(possible_sheets(batch)):
-        with open_source(batch.path, keep_broken=True) as source:
+        listed = batch.source
+        with open_source(batch.path, keep_broken=True) if listed is None else nullcontext(listed) as source:
             check_no_sheet(source, sorted(set(names).intersection(source.names)), SecretSearch())
 
 

@@ -13,14 +13,13 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
 from facechain.consensus.base.exit_codes import advice_of
-from facechain.media.anonymization.anonymization_json import RECORD_FILE
-from facechain.media.dataset import crop_folders
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
 from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch
 from facechain.media.dataset.shards import OpenFile, ShardForm, files_in_table, shard_form
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import NUMBERING_FILE, is_system_file
+from facechain.media.files.file_origin import RECORD_NAMES
 from facechain.media.files.file_sources import HEAD_BYTES, FolderSource, Source, ZipSource, check_size
 from facechain.media.files.image_finder import is_image
 from facechain.media.files.nested_archives import OpenArchive, archive_opener
@@ -30,7 +29,7 @@ from facechain.media.system.resources import usable_cores
 
 from .batch_rejection import BatchRejected
 
-_OWN_NAMES: Final = frozenset({NUMBERING_FILE, RECORD_FILE, crop_folders.RECORD_FILE})
+_OWN_NAMES: Final = RECORD_NAMES | {NUMBERING_FILE}
 """The names of facechain's own metadata files, which describe the images beside them.
 
 They are also recognised inside an archive.

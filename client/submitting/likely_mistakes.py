@@ -27,10 +27,15 @@ from facechain.client.batch.published_folder import matching_names
 from facechain.client.batch.stated_details import has_fixed_terms
 from facechain.client.submitting.checks.earlier_claims import still_claimed
 from facechain.client.submitting.checks.erased_pixels import erased_pixel_warnings
+from facechain.client.submitting.checks.private_images import find_private_image
+from facechain.client.submitting.checks.public_names import unregistered_names
+from facechain.client.submitting.checks.renamed_stages import earlier_stages
+from facechain.client.submitting.checks.withdrawn_models import known_stages
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import is_provable
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
@@ -43,9 +48,10 @@ from facechain.media.dataset.image_groups import (
     describe_groups,
     group_images,
 )
+from facechain.media.dataset.local_names import LocalName, local_names
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.errors import FileRejected
-from facechain.media.files.image_finder import join_names
+from facechain.media.files.file_origin import real_faces_warning
 from facechain.media.files.listed_paths import paths_matching
 
 from .batch_parts import all_parts, stage_details
@@ -111,14 +117,20 @@ async def likely_mistakes(
 ) -> list[LikelyMistake]:
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
     # Both look at the folder as it was read, because the draft adds stages.
-    takes_terms, found = not has_fixed_terms(folder), _known_origin(folder)
+    takes_terms, found = not has_fixed_terms(folder), _unprovable_portraits(folder)
     folder, draft = await in_thread(draft_batch, folder, request)
     erased: list[str] = []
     with suppress(ClientError):
         erased = await erased_pixel_warnings(client, outbox, folder, draft)
-    disclosures = [*_published_positions(folder, draft), *_unreliable_filter(folder)]
+    disclosures = [
+        *real_face_mistakes(folder.crop_folders),
+        *_published_positions(folder, draft),
+        *_unreliable_filter(folder),
+        *await _name_mistakes(client, outbox, draft),
+    ]
+    private = await _private_images(client, outbox, folder, draft)
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
-    if not (needs_all_checks or disclosures):
+    if not (needs_all_checks or disclosures or private):
         return []
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
@@ -127,16 +139,9 @@ async def likely_mistakes(
     if repeated:  # another key does sign anew
         return [] if any(earlier.author == draft.author for earlier in repeated) else of_files
     if not needs_all_checks:
-        return disclosures
+        return [*disclosures, *private]
     found += of_files
-    if draft.replaces is not None:
-        found += await _privacy_mistakes(
-            client, outbox, draft.replaces, draft.publication, is_uploaded=draft.with_objects
-        )
-    elif (
-        folder.image_groups and (before := await in_thread(_most_public_of_folder, folder, saved)) is not None
-    ):
-        found += _more_public(None, before, draft.publication, is_uploaded=draft.with_objects)
+    found += await _more_public_version(client, outbox, folder, draft, saved) or private
     if same:
         return found
     with suppress(ClientError):
@@ -245,24 +250,85 @@ def _unreliable_filter(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=UNRELIABLE_COMPARISON)] if is_unreliable else []
 
 
-def _known_origin(folder: BatchFolder) -> list[LikelyMistake]:
-    """Return the warnings about images that facechain itself has written."""
-    found = []
-    if folder.crop_folders:
-        warning = (
-            f"{join_names(folder.crop_folders)} came from `facechain crop`, so those images show real people"
-        )
-        found.append(LikelyMistake(warning=warning, is_about_privacy=True))
+def real_face_mistakes(folders: Sequence[str]) -> list[LikelyMistake]:
+    """Return the warning about folders with real faces from `facechain crop`, if there are any."""
+    return [LikelyMistake(warning=real_faces_warning(folders), is_about_privacy=True)] if folders else []
+
+
+def local_name_mistake(name: LocalName, *, is_private: bool, renaming: str | None = None) -> LikelyMistake:
+    """Return the notice that a name from a local path becomes public. Only a private batch is asked about."""
+    return LikelyMistake(
+        warning=name.warning(renaming), is_asked_about=is_private, is_about_privacy=is_private
+    )
+
+
+async def _name_mistakes(client: NodeApi, outbox: Outbox, draft: Draft) -> list[LikelyMistake]:
+    """Warn about the names of the model and its data: those from local paths, and those that replace public ones."""
+    # A produced batch does not record who named its model, but `produce` has given the notice.
+    names = local_names(draft.stages, is_model_chosen=draft.micro_batch > 0)
+    found = [
+        local_name_mistake(name, is_private=not draft.public)
+        for name in await in_thread(unregistered_names, outbox, draft.network, names)
+    ]
+    if draft.author and any(stage.stage_type is StageType.TRAINING for stage in draft.stages):
+        with suppress(ClientError):
+            network = draft.network or (await client.status()).network_id
+            known = await in_thread(known_stages, outbox, network, draft.author, draft.stages)
+            earlier = await earlier_stages(client, draft.author, draft.stages, known)
+            found += (
+                LikelyMistake(warning=stage.warning, is_asked_about=False)
+                for stage in earlier
+                if stage.is_renamed
+            )
+    return found
+
+
+def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
+    """Warn about portraits from `facechain generate`, whose registration would lack their seed."""
     has_portraits = any(
         stage.label == folder.model and is_provable(stage.artifact) for stage in folder.stages
     )
-    if has_portraits and folder.image_groups:
-        warning = (
-            "these portraits are registered without their seed. To be able to prove that they are "
-            "synthetic, make them with `facechain produce`"
-        )
-        found.append(LikelyMistake(warning=warning, is_asked_about=False))
-    return found
+    if not (has_portraits and folder.image_groups):
+        return []
+    warning = (
+        "these portraits are registered without their seed. To be able to prove that they are "
+        "synthetic, make them with `facechain produce`"
+    )
+    return [LikelyMistake(warning=warning, is_asked_about=False)]
+
+
+async def _private_images(
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft
+) -> list[LikelyMistake]:
+    """Warn if the batch has images that this data directory submitted as private or encrypted."""
+    if (image := await find_private_image(client, outbox, folder, draft)) is None:
+        return []
+    was, option = ("encrypted", "--encrypt") if image.is_encrypted else ("private", "--private")
+    warning = (
+        f"this batch has images that were submitted as {was}, such as {folder.describe(image.name)}, and "
+        f"makes them more public{', along with its seed' if draft.seed else ''}. To prevent this, "
+    )
+    if folder.file_list is not None:  # a published folder cannot be private
+        return [LikelyMistake(warning=f"{warning}move them out of the folder", is_about_privacy=True)]
+    warning += f"pass {option} to `facechain submit`"
+    return [LikelyMistake(warning=warning, options=((option, None),), is_about_privacy=True)]
+
+
+async def _more_public_version(
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    draft: Draft,
+    saved: Sequence[tuple[OutboxBatch, Draft]],
+) -> list[LikelyMistake]:
+    """Warn if the batch shows more than the one that it replaces, or than earlier ones from the same folder."""
+    planned, is_uploaded = draft.publication, draft.with_objects
+    if draft.replaces is not None:
+        return await _privacy_mistakes(client, outbox, draft.replaces, planned, is_uploaded=is_uploaded)
+    before = await in_thread(_most_public_of_folder, folder, saved) if folder.image_groups else None
+    if before is None or not before.public:  # private images are found by their pixels, wherever they are
+        return []
+    return _more_public(None, before, planned, is_uploaded=is_uploaded)
 
 
 def _more_public(

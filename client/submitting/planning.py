@@ -128,9 +128,10 @@ def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
         )
     if isinstance(images, Path):
         batch = read_batch(images, on_progress=report, skip_damaged=skip_damaged)
-        check_plain_folder(batch)
-        return batch
-    return read_images([images] if isinstance(images, bytes | str) else list(images), on_progress=report)
+    else:
+        batch = read_images([images] if isinstance(images, bytes | str) else list(images), on_progress=report)
+    check_plain_folder(batch)
+    return batch
 
 
 def draft_batch(folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:

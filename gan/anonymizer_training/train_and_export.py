@@ -28,9 +28,9 @@ from facechain.gan.training.run_lock import lock_run_folder
 from facechain.gan.training.stopping import Stopping, never_stopping
 from facechain.media.anonymization.model_v1 import ModelV1
 from facechain.media.anonymization.painter import FacePainter
-from facechain.media.dataset.secret_files import REAL_FACES_KEYWORD
 from facechain.media.faces.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
 from facechain.media.files.atomic_write import write_file
+from facechain.media.files.file_origin import REAL_FACES_KEYWORD
 
 from .assemble_generator import FaceSampler
 from .export import export_networks

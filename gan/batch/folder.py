@@ -33,6 +33,7 @@ from facechain.gan.provenance_records import StageRecord, extend
 from facechain.media.dataset.batch_file import FORMAT
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
 from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
 from facechain.media.files.synced import make_folders, sync_tree
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
@@ -92,6 +93,7 @@ class BatchFacts:
     filter: str | None
     store: str | None
     is_seed_random: bool | None = None
+    has_real_faces: bool = False
 
 
 def encode_images(
@@ -251,4 +253,5 @@ def _describe(encoded: EncodedImages, manifest: bytes, facts: BatchFacts) -> dic
         "clustering": facts.clustering,
         "filter": facts.filter,
         "store": facts.store,
+        **({ORIGIN_FIELD: REAL_FACES} if facts.has_real_faces else {}),
     }

@@ -7,6 +7,7 @@ node is contacted. The caller submits the folder afterwards.
 
 from __future__ import annotations
 
+import re
 import secrets
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -455,13 +456,19 @@ class BatchJob:
             clustering=find_label(stages, StageType.CLUSTERING),
             filter=find_label(stages, StageType.FILTER),
             store=None if self.settings.store is None else _shareable(self.settings.store.url),
+            has_real_faces=self.declared is not None and bool(self.declared.real_faces),
         )
 
 
 def _shareable(url: str) -> str | None:
-    """Return an image store's URL, or None for a path of this machine, which often has the user's name."""
+    """Return an image store's URL, or None for a path of this machine, which often has the user's name.
+
+    The user, the password and the query, which may be a token, are left out.
+    """
     protocol, separator, _ = url.partition("://")
-    return url if separator and protocol not in {"file", "local"} else None
+    if not separator or protocol.rpartition("::")[2] in {"file", "local"}:
+        return None
+    return re.sub(r"(?<=//)[^/]*@", "", url).partition("?")[0]
 
 
 def _with_watermark(watermarks: Watermarks, image_and_code: tuple[Pixels, bytes]) -> Pixels | None:

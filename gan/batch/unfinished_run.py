@@ -14,7 +14,7 @@ import json
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -129,7 +129,7 @@ class UnfinishedRun:
         options = description.options
         content = {
             "format": FORMAT,
-            "description": description.to_json(),
+            "description": replace(description, store_url=None).to_json(),  # the URL may have a password
             "seed": options.seed.hex() if options.public else None,
             "is_seed_drawn": is_seed_drawn,
         }

@@ -29,9 +29,9 @@ from facechain.gan.data.placeholder_names import is_placeholder
 from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.contact_sheet import figure, sheet_page
 from facechain.media.anonymization.output_listings import check_empty
-from facechain.media.dataset import crop_folders
 from facechain.media.errors import TargetExistsError
 from facechain.media.files.atomic_write import write_file
+from facechain.media.files.file_origin import CROPS_FILE, CROPS_FORMAT
 from facechain.media.files.result_folder import ResultFolder
 from facechain.media.files.spreadsheet_cells import without_formula
 from facechain.media.files.synced import sync_tree
@@ -39,8 +39,8 @@ from facechain.media.files.synced import sync_tree
 from .duplicate_faces import Fingerprint
 from .face_crops import CropOptions
 
-FORMAT: Final = crop_folders.FORMAT
-RECORD_FILE: Final = crop_folders.RECORD_FILE
+FORMAT: Final = CROPS_FORMAT
+RECORD_FILE: Final = CROPS_FILE
 SINGLE: Final = "single"
 GROUP: Final = "group"
 COLUMNS: Final = ("file", "identity", "carried_over")

@@ -1,20 +1,28 @@
 """Makes `produce --images` refuse images that are not wholly AI-generated, as `submit` and `mark` would.
 
-These are anonymised photographs, and images whose manifest or XMP states another origin. The check must happen here,
-because a batch keeps only the pixels, and later steps no longer see the source's folder or metadata.
+These are anonymised photographs, sheets of real faces, and images whose manifest or XMP states another origin. The
+check must happen here, because a batch keeps only the pixels, and later steps no longer see the source's folder or
+metadata.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 from facechain.gan.data.list_files import File
 from facechain.gan.errors import DatasetError
 from facechain.media.errors import MarkError
-from facechain.media.marks.refuse_anonymized_images import RECORD_FILE, is_record, record_above
+from facechain.media.files.file_origin import (
+    SHEET,
+    START_BYTES,
+    FileOrigin,
+    is_sheet,
+    origin_of_paths,
+    origin_of_record,
+)
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 
 _log: Final = logging.getLogger(__name__)
@@ -23,25 +31,28 @@ LINKS_SHOWN: Final = 10
 _ONLY_GENERATED: Final = "a produced batch may contain only fully AI-generated images"
 
 
-def check_other_file(file: File) -> None:
-    """Raise `DatasetError` if a file among the images is the record that `facechain anonymize` leaves."""
-    if PurePosixPath(file.path).name == RECORD_FILE:
+def origin_in(root: Path, file: File) -> FileOrigin:
+    """Return what a file that lies among the images of `root` says about their origin."""
+
+    def read() -> bytes:
         with file.open() as opened:
-            if is_record(opened):
-                raise _anonymized(f"{file.path} shows that its folder has anonymised photographs")
+            return opened.read(START_BYTES)
+
+    return origin_of_record(str(root / file.path), read)
 
 
-def check_locations(root: Path, names: Sequence[str]) -> None:
-    """Raise `DatasetError` if the images `names` lie in the output of `anonymize`, or links among them lead there.
+def check_origin(root: Path, names: Sequence[str], inside: Sequence[FileOrigin]) -> FileOrigin:
+    """Return the origin of the images `names`, or raise `DatasetError` if they are anonymised photographs.
 
-    Other links out of `root` are named in a warning, unless every image is one, as in a download cache.
+    `inside` is what the other files in `root` say. Links that lead out of `root` are followed, and are named in a
+    warning, unless every image is one, as in a download cache.
     """
     real = root.resolve()
     targets = ((name, (real / name).resolve()) for name in (names if real.is_dir() else ()))
     outside = {name: target for name, target in targets if not target.is_relative_to(real)}
-    for folder in dict.fromkeys([root, *(target.parent for target in outside.values())]):
-        if record := record_above(folder / RECORD_FILE):
-            raise _anonymized(f"{record} shows that {root} has anonymised photographs")
+    origin = FileOrigin.of_all([*inside, origin_of_paths([root, *outside.values()])])
+    if origin.anonymized:
+        raise _anonymized(f"{origin.anonymized[0]} shows that {root} has anonymised photographs")
     if 0 < len(outside) < len(names):
         links = [f"{root / name} -> {target}" for name, target in outside.items()]
         _log.warning(
@@ -50,10 +61,13 @@ def check_locations(root: Path, names: Sequence[str]) -> None:
             len(links),
             ", ".join(links[:LINKS_SHOWN]) + (", ..." if links[LINKS_SHOWN:] else ""),
         )
+    return origin
 
 
 def check_stated_origin(name: str, data: bytes) -> None:
-    """Raise `DatasetError` if an image file's C2PA manifests or XMP say that it is not wholly AI-generated."""
+    """Raise `DatasetError` if an image file's content, C2PA manifests or XMP say that it is not wholly AI-generated."""
+    if is_sheet(data, lambda: data):
+        raise DatasetError(f"{name} is {SHEET}, and {_ONLY_GENERATED}", advice="move it out of the folder")
     if has_only_pixels(data):
         return
     from facechain.media.marks.manifest_builder import CONTENT

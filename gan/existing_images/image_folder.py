@@ -36,7 +36,7 @@ from facechain.media.dataset.table import CLUSTER
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
 from facechain.media.pixels.open_image import GREY_16, to_rgb
 
-from .folder_guards import check_locations, check_other_file, check_stated_origin
+from .folder_guards import check_origin, check_stated_origin, origin_in
 from .folder_labels import FolderLabels
 from .folder_terms import combined_terms, terms_in
 
@@ -60,6 +60,8 @@ class ImageFolder:
     """How the release filter decides who is in each of its reference faces."""
     labels: FolderLabels = field(default_factory=FolderLabels)
     file_sizes: tuple[int, ...] = ()
+    real_faces: tuple[str, ...] = ()
+    """The folders with real faces from `facechain crop` that images come from."""
 
     def listing_digest(self) -> str:
         """Return a hash of the images' names, file sizes and labels, by which a later run notices a change."""
@@ -83,18 +85,19 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     terms = [terms_in(file) for file in above.values()]
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
+    origins = []
     for file in list_files(path, statistics):
         if _is_image(file):
             size = size or decode_image(file.path, file.read(), None).shape
             names.append(file.path)
             file_sizes.append(file.size_bytes)
         elif not tables.take(file):
-            check_other_file(file)
+            origins.append(origin_in(path, file))
             terms.append(terms_in(file))
             statistics.leave_file(file.path)
     if size is None:
         raise DatasetError(f"{path} contains no images", advice="specify a folder or a zip archive of faces")
-    check_locations(path, names)
+    origin = check_origin(path, names, origins)
     columns = tables.columns(names)
     if BATCH_FILE in above:
         columns.pop(CLUSTER, None)
@@ -107,6 +110,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         width=size[1],
         height=size[0],
         statistics=statistics,
+        real_faces=origin.real_faces,
         terms=combined_terms([*terms, *_terms_behind_links(path, names)]),
         labels=_labels(columns, names, statistics, folders_are_people=folders_are_people),
     )

@@ -1,6 +1,6 @@
 """Draw generated faces next to the real faces that are closest to them. Only the operator may see such a sheet.
 
-`secret_files` recognises a sheet by its size and its red warning, so that it is not published.
+`file_origin` recognises a sheet by its size and its red warning, so that it is not published.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from PIL import Image, ImageDraw, ImageFont
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
 from facechain.gan.faces.generation import encode_png
-from facechain.media.dataset.secret_files import WARNING_RED
 from facechain.media.files.atomic_write import write_file
+from facechain.media.files.file_origin import WARNING_RED
 
 FOLDER: Final = "operator-only"
 PAIRS: Final = 24

@@ -24,10 +24,12 @@ from facechain.consensus.audit.declared_image_kind import (
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import HASH_BYTES, sha256
 from facechain.media.errors import FileRejected, MarkError
+from facechain.media.files.file_origin import ANONYMIZATION_FILE, ANONYMIZATION_FORMAT, ANONYMIZATION_FORMAT_1
 from facechain.media.marks.generator_model import Model
-from facechain.media.marks.refuse_anonymized_images import FORMAT, FORMAT_1
-from facechain.media.marks.refuse_anonymized_images import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
 
+RECORD_FILE: Final = ANONYMIZATION_FILE
+FORMAT_1: Final = ANONYMIZATION_FORMAT_1
+FORMAT: Final = ANONYMIZATION_FORMAT
 SHEET_FILE: Final = "contact-sheet.html"
 RECORD_BYTES_MAX: Final = 2**29
 RECORD_END: Final = b"}}\n"

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.media.errors import FileRejected
+from facechain.media.files.file_names import BATCH_FILE as BATCH_FILE  # noqa: PLC0414 - part of the layout
 from facechain.media.files.file_names import is_system_file
 from facechain.media.files.file_sources import Source, read_path
 from facechain.media.files.listed_paths import listed_folders
@@ -21,7 +22,6 @@ from facechain.media.files.listed_paths import listed_folders
 from .batch_file import FILE_BYTES_MAX, starts_as_json
 
 IMAGES: Final = "images"
-BATCH_FILE: Final = "batch.json"
 MANIFEST_FILE: Final = "manifest.json"
 RECORDS_FILE: Final = "records.bin"
 PERCEPTUAL_FILE: Final = "perceptual.bin"

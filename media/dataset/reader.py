@@ -23,7 +23,7 @@ from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.errors import FileRejected, MissingPackageError
-from facechain.media.files.file_names import NUMBERING_FILE, is_junk_file, is_system_file, system_prefix_of
+from facechain.media.files.file_names import MARK_FILES, is_junk_file, is_system_file, system_prefix_of
 from facechain.media.files.file_sources import (
     HEAD_BYTES,
     FolderSource,
@@ -443,7 +443,7 @@ class Contents:
         hidden = {system_prefix_of(name) for name in (*self.names, *self._closed)} - {""}
         return LeftOut(
             path=self.path,
-            others=tuple(sorted(name for name in others if posixpath.basename(name) != NUMBERING_FILE)),
+            others=tuple(sorted(name for name in others if posixpath.basename(name) not in MARK_FILES)),
             litter=tuple(sorted(hidden)),
         )
 

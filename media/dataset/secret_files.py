@@ -10,7 +10,6 @@ Source: ``docs/formats.md``, section "Secret files".
 
 from __future__ import annotations
 
-import io
 import posixpath
 import re
 from collections.abc import Callable, Iterable
@@ -23,14 +22,11 @@ from facechain.consensus.audit.publishable_digests import digests_of_other_faces
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
+from facechain.media.files.file_origin import SAMPLES_FILE, SAMPLES_HEIGHT, SHEET, is_sheet, png_size
+from facechain.media.files.file_origin import START_BYTES as START_BYTES  # noqa: PLC0414 - part of this check
 
 SECRET_START: Final = b"facechain-secret-1\n"
 """Precedes the random bytes of a key or salt. It counts as part of the secret, so every release reads such a file."""
-REAL_FACES_KEYWORD: Final = "facechain-real-faces-1"
-"""The keyword of the text chunk that marks a PNG file as a sheet with real faces."""
-WARNING_RED: Final = (180, 0, 0)
-START_BYTES: Final = 2**13
-"""How much of a file's start the check needs."""
 SAVED_KEY_SUFFIX: Final = ".saved-key"
 """Follows the `fingerprint` of a content key in the name of an empty file in `seeds/`."""
 
@@ -38,7 +34,6 @@ _SECRET: Final = "a secret key or salt"  # noqa: S105
 _SEED: Final = "the seed of a private batch"
 _TOKEN: Final = "an API token"  # noqa: S105
 _NAMES: Final = "the table of names that a private batch omits"
-_SHEET: Final = "a sheet of real faces"
 _STATE: Final = "the state of a training run without privacy, which can reveal who was in the training data"
 _PLAIN_DIGEST: Final = (
     "an older record of a private run's evaluation, which, like that run's evaluation.json, "
@@ -91,19 +86,10 @@ _RECORDS: Final = {
     _SECRET: re.compile(
         _JSON + rb'.*(?:"noise_multiplier": [^{}]*"unit": "i|"salted commitment")', re.DOTALL
     ),
-    _SHEET: re.compile(_JSON + rb'.*(?:"facechain-anonymizer-\d+"|"painter_steps":)', re.DOTALL),
+    SHEET: re.compile(_JSON + rb'.*(?:"facechain-anonymizer-\d+"|"painter_steps":)', re.DOTALL),
 }
 """Matches the records of a private run and of an anonymiser's run, by the secret that their folder holds."""
 _RECORD_NAMES: Final = frozenset({"config.json", "stage.json", "model.json", "training.json"})
-
-_PNG_START: Final = b"\x89PNG\r\n\x1a\n"
-_PAIRS_WIDTH: Final = 840
-_PAIRS_HEIGHTS: Final = range(64 + 124, 4_096, 124)
-_WARNING_BOX: Final = (0, 0, _PAIRS_WIDTH, 26)
-_WARNING_COLUMNS_MIN: Final = 300
-_SAMPLES_HEIGHT: Final = 512
-_SAMPLES_WIDTH: Final = 1_536
-_SAMPLES_FILE: Final = "samples.png"
 
 
 def fingerprint(content: bytes) -> str:
@@ -173,13 +159,6 @@ def refusal(what: str, *, is_packed: bool = False) -> str:
     return f"it {'contains' if is_packed else 'is'} {what}; move it out of the folder"
 
 
-def may_be_sheet(name: str, width: int, height: int) -> bool:
-    """Return whether an image needs the check, so that the others need not be read again."""
-    if height == _SAMPLES_HEIGHT:
-        return width == _SAMPLES_WIDTH or posixpath.basename(name) == _SAMPLES_FILE
-    return width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
-
-
 def revealed_digests(data: bytes) -> set[str]:
     """Return a stage file's plain digests of faces on which a public generator was only evaluated."""
     return digests_of_other_faces(_stages_in(data)) if _STAGES.match(data) else set()
@@ -190,12 +169,8 @@ def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str |
         return _FORMATS[found.lastindex - 1][1]
     if _STAGES.match(start):
         return _PLAIN_DIGEST if reveals_digest(_stages_in(read_all())) else None
-    if start.startswith(_PNG_START):
-        width, height = _png_size(start)
-        if b"tEXt" + REAL_FACES_KEYWORD.encode() in start:
-            return _SHEET
-        is_sized = width == _PAIRS_WIDTH and height in _PAIRS_HEIGHTS
-        return _SHEET if is_sized and _has_warning(read_all()) else None
+    if is_sheet(start, read_all):
+        return SHEET
     if _HEX_LINE.match(start) and seed_commitment(bytes.fromhex(start.decode())).hex() in name:
         return _SEED
     return next((what for form, place, what in _BY_PLACE if form.match(start) and place.search(name)), None)
@@ -211,23 +186,6 @@ def _suspicion(folder: str, base: str, start: bytes) -> tuple[str, str] | None:
     """Return the folder whose record would show that a file is secret, and what the file would then be."""
     if _RAW_SECRET.match(start):
         return posixpath.dirname(folder), _SECRET
-    if base == _SAMPLES_FILE and _png_size(start)[1] == _SAMPLES_HEIGHT:
-        return folder, _SHEET
+    if base == SAMPLES_FILE and png_size(start)[1] == SAMPLES_HEIGHT:
+        return folder, SHEET
     return None
-
-
-def _png_size(start: bytes) -> tuple[int, int]:
-    return int.from_bytes(start[16:20], "big"), int.from_bytes(start[20:24], "big")
-
-
-def _has_warning(data: bytes) -> bool:
-    """Return whether an image begins with a long line of `WARNING_RED` text on white, in whatever font."""
-    import numpy as np
-    from PIL import Image
-
-    with suppress(OSError, SyntaxError, ValueError), Image.open(io.BytesIO(data), formats=["PNG"]) as image:
-        ink = 255 - np.asarray(image.crop(_WARNING_BOX).convert("RGB"), float)
-        expected = ink[..., 1:2] * (255 - np.array(WARNING_RED)) / 255
-        is_text = not ink[0].any() and ink.any(axis=(0, 2)).sum() >= _WARNING_COLUMNS_MIN
-        return bool(is_text and np.allclose(ink, expected, atol=3))
-    return False

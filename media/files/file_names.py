@@ -16,8 +16,13 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from zipfile import ZipInfo
 
+BATCH_FILE: Final = "batch.json"
 NUMBERING_FILE: Final = "facechain-watermarks.json"
 """The name of the JSON file in which `facechain mark` records which number it hid in each image's watermark."""
+ORIGIN_FILE: Final = "facechain-origin.json"
+"""The name of the file with which `facechain mark` says that copies in the same folder show real faces."""
+MARK_FILES: Final = frozenset({NUMBERING_FILE, ORIGIN_FILE})
+"""The files that `facechain mark` leaves beside its copies, and that are therefore not reported as skipped."""
 SYSTEM_FILE_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
 """Lower-case names of files that operating systems and image viewers leave in folders."""
 

@@ -20,7 +20,7 @@ from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
 from facechain.media.system.file_access import valid_file_name
 
-from .file_names import NUMBERING_FILE
+from .file_names import MARK_FILES
 from .file_sources import HEAD_BYTES, Source, read_path
 from .nested_archives import open_container
 from .s3_folders import S3Path, S3Source
@@ -48,6 +48,8 @@ class FoundImage:
     """The image's path inside the folder or archive `given`; empty if `given` is the image itself."""
     read: Callable[[], bytes]
     """A blocking function that returns the file's bytes or raises FileRejected."""
+    source: Source | None = None
+    """The open folder or archive that has the image under the name `inside`."""
 
     @property
     def output_name(self) -> str:
@@ -126,7 +128,11 @@ def open_images(
                 on_left_out(LeftOut(path=path, others=others, litter=source.litter))
             images += (
                 FoundImage(
-                    name=source.describe(name), given=given, inside=name, read=partial(source.read, name)
+                    name=source.describe(name),
+                    given=given,
+                    inside=name,
+                    read=partial(source.read, name),
+                    source=source,
                 )
                 for name in names
             )
@@ -170,13 +176,13 @@ def split_images(
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Split the file names of a folder or archive into (images, other files). Raise `error` if it has no image.
 
-    Two kinds of file appear in neither list: the JSON file in which `facechain mark` records watermark
-    numbers, and the files named in `beside`, which the caller reads itself.
+    Two kinds of file appear in neither list: those that `facechain mark` leaves beside its copies,
+    and the files named in `beside`, which the caller reads itself.
     """
     images: list[str] = []
     others: list[str] = []
     for name in source.names:
-        if name not in beside and name.rpartition("/")[2] != NUMBERING_FILE:
+        if name not in beside and name.rpartition("/")[2] not in MARK_FILES:
             (images if is_image(source, name) else others).append(name)
     others.sort()
     if not images:

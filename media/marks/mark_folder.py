@@ -7,19 +7,33 @@ in place.
 
 from __future__ import annotations
 
+import logging
+import posixpath
 import secrets
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final
 
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import CertificateError, SigningError
+from facechain.media.errors import CertificateError, MarkError, SigningError
 from facechain.media.files.atomic_write import write_file
+from facechain.media.files.file_names import ORIGIN_FILE
+from facechain.media.files.file_origin import (
+    ANONYMIZATION_FILE,
+    ORIGIN_RECORD,
+    SHEET,
+    FileOrigin,
+    is_sheet,
+    origin_of_each,
+    real_faces_warning,
+)
 from facechain.media.files.file_sources import read_path
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
+from facechain.media.files.synced import make_folders
 from facechain.media.files.zip_archive import is_archive_name
 from facechain.media.formats.identification import SUFFIXES
 from facechain.media.watermark.registration_code import (
@@ -30,7 +44,9 @@ from facechain.media.watermark.registration_code import (
 )
 
 from .marker import Marker
-from .refuse_anonymized_images import RECORD_FILE, anonymized_image_error, record_above
+from .refuse_anonymized_images import anonymized_image_error
+
+_log: Final = logging.getLogger(__name__)
 
 MARKED: Final = "marked"
 FOUND: Final = "found"
@@ -78,11 +94,13 @@ def mark_files(
     watermark: bool = False,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
+    on_real_faces: Callable[[str], object] = _log.warning,
 ) -> MarkReport:
     """Copy each image into the folder `out`, marking the copy as AI-generated. Return a report on all images.
 
     If one image fails, the others are still processed. Existing files are never overwritten, and a copy that
-    an earlier call wrote is not signed again. Images that `facechain anonymize` wrote are refused.
+    an earlier call wrote is not signed again. Images that `facechain anonymize` wrote are refused, and so
+    is a sheet of real faces.
 
     Args:
         paths: one or more images, folders and zip archives. Links to files in a folder are followed.
@@ -91,26 +109,23 @@ def mark_files(
         watermark: also embed a watermark, of the kind that the marker was opened with.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive in which files were skipped.
+        on_real_faces: called with a warning if images came from `facechain crop`, before anything is written.
+            It may raise an error to stop. By default, the warning is logged.
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
-    others: dict[object, frozenset[str]] = {}
-
-    def record_left_out(left_out: LeftOut) -> None:
-        others[left_out.path] = frozenset(left_out.others)
-        if on_left_out is not None:
-            on_left_out(left_out)
-
     with open_images(
-        paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=record_left_out
+        paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=on_left_out
     ) as images:
+        origins = origin_of_each(images)
+        if folders := FileOrigin.of_all(origins).real_faces:
+            on_real_faces(real_faces_warning(folders))
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
-        for number, image in enumerate(images, 1):
+        for number, (image, origin) in enumerate(zip(images, origins, strict=True), 1):
             on_progress("mark", number, len(images))
             try:
-                _check_not_anonymized(image, others.get(image.given, frozenset()))
-                files.append(output.write(image))
+                files.append(output.write(image, origin))
             except Exception as error:
                 if not callable(getattr(error, "diagnostics", None)):
                     raise
@@ -132,19 +147,6 @@ def _is_optional(image: FoundImage, error: Exception) -> bool:
     is_packed = any(is_archive_name(up.name) and (image.given / up).is_file() for up in inside.parents)
     is_bad_input = getattr(error, "exit_code", ExitCode.USAGE) == ExitCode.USAGE
     return is_bad_input and (is_packed or inside.suffix.lower() not in SUFFIXES)
-
-
-def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
-    """Raise MarkError if an image is in an output folder of `facechain anonymize`.
-
-    Such a folder is recognised by the record file that the command leaves in it. `others` lists the non-image
-    files of the folder or archive in which the image was found.
-    """
-    is_packed = bool(image.inside) and image.given.is_file()
-    path = image.given if is_packed else image.given / image.inside
-    records = (str(folder / RECORD_FILE) for folder in PurePosixPath(image.inside).parents)
-    if (is_packed and not others.isdisjoint(records)) or record_above(path):
-        raise anonymized_image_error(f"{RECORD_FILE} in its folder shows that it is an anonymised photograph")
 
 
 class _MarkedFolder(ResultFolder):
@@ -177,15 +179,30 @@ class _MarkedFolder(ResultFolder):
             write_file(file, numbering.encode())
         self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
 
-    def write(self, image: FoundImage) -> MarkedFile:
+    def write(self, image: FoundImage, origin: FileOrigin) -> MarkedFile:
         """Write the marked copy of an image, unless an earlier run already did."""
+        if origin.anonymized:
+            raise anonymized_image_error(
+                f"{ANONYMIZATION_FILE} in its folder shows that it is an anonymised photograph"
+            )
         data, target = image.read(), self.path / image.output_name
+        if is_sheet(data, lambda: data):
+            raise MarkError(f"it is {SHEET}", advice="move it out of the folder")
+        if origin.real_faces:
+            self._record_real_faces(posixpath.dirname(image.output_name))
         notes = None if self.has(image.output_name) else self._mark(image, data)
         if notes is None:
             self.read_existing(image, lambda marked: self._is_copy(marked, data))
         return MarkedFile(
             source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
         )
+
+    def _record_real_faces(self, folder: str) -> None:
+        """Say in a subfolder that it has real faces. This comes before their copies, so that no crash leaves it out."""
+        if not self.has(name := posixpath.join(folder, ORIGIN_FILE)):
+            with self.locked(), suppress(FileExistsError, NotADirectoryError):  # `create` reports those
+                make_folders(self.path / folder)
+                write_file(self.path / name, ORIGIN_RECORD)
 
     def _mark(self, image: FoundImage, data: bytes) -> tuple[str, ...] | None:
         """Mark an image, write its output file, and return notes on what the copy could not preserve.

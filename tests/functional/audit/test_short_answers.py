@@ -81,7 +81,11 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     [
         ("--no-submit", "PRODUCED: 2 images", "seed"),
         ("--publish-labels --title T --wait 1", "PUBLISHED: 2 images", "link"),
-        ("--private --wait 1", "REGISTERED: 2 images", "only exact hashes are public"),
+        (
+            "--private --wait 1",
+            "REGISTERED: 2 images",
+            "only exact hashes and the batch's description are public",
+        ),
     ],
 )
 def test_other_ways_to_produce(answer, monkeypatch, options, start, part):

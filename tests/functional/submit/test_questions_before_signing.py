@@ -4,7 +4,6 @@ import io
 import re
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -22,28 +21,6 @@ MIXED = FACES | {"real/0.png": image(5), "real/1.png": image(6), "logo.png": ima
 SIGNED = ("--key", "sam", "--wait", "1")
 PLAIN = ("submit", "--batch", "ours", *SIGNED)
 PUBLISH = (*PLAIN, "--publish-folder")
-
-
-@pytest.fixture
-def typed(image_node, tmp_path, monkeypatch, capsys):
-    """Return a function that runs a command at a terminal, with an answer at hand, and returns what was printed."""
-    monkeypatch.chdir(tmp_path)
-
-    def command(*arguments, answer="", code=0, is_piped=False):
-        height, keyboard = len(image_node.node.chain.tree.active), io.StringIO(f"{answer}\n")
-        keyboard.isatty = lambda: True
-        with monkeypatch.context() as terminal:
-            terminal.setattr(sys, "stdin", keyboard)
-            terminal.setattr(sys.stderr, "isatty", lambda: True)
-            terminal.setattr(sys.stdout, "isatty", lambda: not is_piped)
-            found = run(list(arguments))
-        text = "".join(reversed(capsys.readouterr()))
-        assert found == code, text
-        if code:
-            assert (len(image_node.node.chain.tree.active), image_node.waiting()) == (height, [])
-        return text
-
-    return command
 
 
 def meant(text):
@@ -242,16 +219,6 @@ def test_masks_among_the_faces_of_a_shard_are_withdrawn_by_a_pattern(typed, caps
     assert command[1] == "ours/00000.tar/*.seg.png"
     typed(*command, "--wait", "1")
     assert [is_registered(capsys, f"loose/4.{kind}.png") for kind in ("face", "seg")] == [True, False]
-
-
-def test_crops_are_known_by_their_record(typed):
-    write_tree(
-        "ours", {"cut/single/a-1.png": image(1), "cut/crops.jsonl": b'{"format": "facechain-crops-1"}\n'}
-    )
-    for path in ("ours", "ours/cut/single", shutil.make_archive("all", "zip", "ours")):
-        assert "show real people" in words(typed("submit", "--batch", path, *SIGNED, code=5, is_piped=True))
-    write_tree("ours", {"cut/crops.jsonl": b'{"wheat": 1}\n'})
-    assert "warning" not in typed(*PLAIN)
 
 
 def test_generated_portraits_are_said_not_to_be_provable(typed, capsys):

@@ -13,9 +13,9 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import DatasetError
 from facechain.gan.existing_images.image_folder import FolderReader, open_image_folder
 from facechain.gan.provenance_records import make_record, write_stages
+from facechain.media.anonymization.anonymization_json import FORMAT
 from facechain.media.dataset.registration_file import FolderRegistration, write_registration
 from facechain.media.marks.manifest_builder import Origin
-from facechain.media.marks.refuse_anonymized_images import FORMAT
 from facechain.media.marks.source_type_reader import SOURCES
 from facechain.media.marks.source_type_writer import with_source
 from support.marking import marker, picture

@@ -1,0 +1,180 @@
+"""Every way of publishing treats real faces, a sheet of them, and anonymised photographs alike."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from facechain.cli.main import run
+from facechain.client import ClientError, NodeClient
+from facechain.client.base.low_level_client import NodeApi
+from facechain.gan.privacy.pair_sheet import write_pair_sheet
+from facechain.media.anonymization import ALIGNED, anonymize_files
+from facechain.media.files.file_names import ORIGIN_FILE
+from support.chain import SUBMITTER
+from support.commands import output
+from support.folder_trees import image, read_tree, write_tree
+
+SIGNED = ("--key", "sam", "--wait", "1")
+PRODUCE = ("produce", "--model", "ours", "--clusters", "1", "--out", "batch", "--images")
+CROPS = {"single/a-1.png": image(1), "crops.jsonl": b'{"format": "facechain-crops-1"}\n'}
+ASKS, REFUSED, PRIVATE, SILENT = "asks", "refused", "private", "silent"
+
+
+def crops():
+    return write_tree("ours", CROPS) / "single" / "a-1.png"
+
+
+def sheet():
+    faces = np.zeros((2, 16, 16, 3), np.uint8)
+    write_pair_sheet(path := Path("ours/single/sheet.png"), [(*faces, "1.0")], "left: generated")
+    return path
+
+
+def anonymized():
+    anonymize_files(write_tree("photos", {"single/a.png": image(1, side=64)}), "ours", ALIGNED)
+    return Path("ours/single/a.png")
+
+
+def honest():
+    """Another program's files have the names of our records, and a run's sheet lies in the folder above."""
+    sheet().rename("sheet.png")
+    return write_tree("ours", {**CROPS, "crops.jsonl": b'{"wheat": 1}\n'}) / "single" / "a-1.png"
+
+
+def linked(file):
+    Path("links").mkdir()
+    Path("links", file.name).symlink_to(file.resolve())
+    return "links"
+
+
+FORMS = {
+    "folder": lambda file: "ours",
+    "subfolder": lambda file: str(file.parent),
+    "file": str,
+    "zip": lambda file: shutil.make_archive("all", "zip", "ours"),
+    "link": linked,
+}
+COMMANDS = {
+    "submit": lambda path: ("submit", "--batch", path, *SIGNED),
+    "publish folder": lambda path: ("submit", "--batch", path, "--publish-folder", *SIGNED),
+    "produce": lambda path: (*PRODUCE, path, *SIGNED),
+    "produce only": lambda path: (*PRODUCE, path, "--no-submit"),
+    "mark": lambda path: ("mark", path, "--out", "marked"),
+}
+ORIGINS = (crops, sheet, anonymized, honest)
+TABLE = {
+    # way, and the forms that it takes: the outcome for each of ORIGINS
+    ("submit", "folder subfolder file zip"): (ASKS, REFUSED, PRIVATE, SILENT),
+    ("publish folder", "folder subfolder zip"): (ASKS, REFUSED, REFUSED, SILENT),
+    ("produce", "folder subfolder zip link"): (ASKS, REFUSED, REFUSED, SILENT),
+    ("produce only", "folder"): (ASKS, REFUSED, REFUSED, SILENT),
+    ("mark", "folder subfolder file zip link"): (ASKS, REFUSED, REFUSED, SILENT),
+    ("python", "folder subfolder file zip"): (ASKS, REFUSED, PRIVATE, SILENT),
+    ("python list", "file"): (ASKS, REFUSED, PRIVATE, SILENT),
+}
+CELLS = [
+    pytest.param(way, form, origin, outcome, id=f"{way}-{form}-{origin.__name__}")
+    for (way, forms), outcomes in TABLE.items()
+    for form in forms.split()
+    for origin, outcome in zip(ORIGINS, outcomes, strict=True)
+]
+
+
+def outcome_in_python(images):
+    """A program cannot be asked, so it finds the warning in the receipt."""
+    with NodeClient() as node:
+        try:
+            receipt = node.submit(images, key=SUBMITTER, wait=1)
+        except ClientError as error:
+            return REFUSED if "real faces" in str(error) else str(error)
+    if any("show real people" in warning for warning in receipt.likely_mistakes):
+        return ASKS
+    return SILENT if receipt.to_json()["publication"] == "published" else PRIVATE
+
+
+@pytest.mark.parametrize("way, form, origin, outcome", CELLS)
+def test_each_origin_has_its_outcome_on_each_way(way, form, origin, outcome, *, typed, capsys):
+    path = FORMS[form](origin())
+    if way.startswith("python"):
+        assert outcome_in_python([Path(path)] if way == "python list" else Path(path)) == outcome
+        return
+    if way == "mark":
+        output(capsys, "certificate", "new", "Example Lab")
+    text = " ".join(typed(*COMMANDS[way](path), code={ASKS: 5, REFUSED: 3}.get(outcome, 0)).split())
+    assert ("show real people" in text) == (outcome == ASKS)
+    assert ("[y/N]" in text) == (outcome == ASKS)
+    assert ("private:" in text) == (outcome == PRIVATE)
+    if outcome == REFUSED:
+        assert ("real faces" if origin is sheet else "anonymised") in text
+    if outcome in {ASKS, REFUSED}:
+        assert not Path("batch").exists()
+        assert not list(Path("marked").rglob("*.png"))
+
+
+@pytest.mark.parametrize("way", ["submit", "produce", "mark"])
+@pytest.mark.parametrize("options, answer, questions", [((), "y", 1), (("--yes",), "", 0)])
+def test_real_faces_go_on_after_one_warning(way, options, answer, questions, *, typed, capsys):
+    crops()
+    output(capsys, "certificate", "new", "Example Lab")
+    text = " ".join(typed(*COMMANDS[way]("ours"), *options, answer=answer).split())
+    assert text.count("show real people") == 1
+    assert text.count("[y/N]") == questions
+
+
+@pytest.mark.parametrize(
+    "steps, paths",
+    [
+        ([COMMANDS["mark"]("ours")], ["marked", "marked/single", "marked/single/a-1.png"]),
+        ([COMMANDS["produce only"]("ours")], ["batch", "batch/images", "batch/images/00000000.png"]),
+        ([COMMANDS["mark"]("ours"), COMMANDS["produce only"]("marked")], ["batch"]),
+        ([COMMANDS["produce only"]("ours"), COMMANDS["mark"]("batch/images")], ["marked"]),
+    ],
+)
+def test_real_faces_are_still_known_after_a_script_has_made_copies(steps, paths, typed, capsys):
+    crops()
+    output(capsys, "certificate", "new", "Example Lab")
+    for step in steps:
+        assert run(list(step)) == 0
+        assert "show real people" in " ".join(capsys.readouterr().err.split())
+    shutil.rmtree("ours")
+    for path in (*paths, shutil.make_archive("all", "zip", ".", paths[0])):
+        assert "show real people" in " ".join(typed(*COMMANDS["submit"](path), code=5, is_piped=True).split())
+
+
+def test_only_the_copies_of_real_faces_get_a_record_and_it_names_nothing(typed, capsys):
+    write_tree("all", {f"ward 7/{name}": data for name, data in CROPS.items()} | {"fake/1.png": image(2)})
+    output(capsys, "certificate", "new", "Example Lab")
+    output(capsys, "mark", "all", "--out", "marked")
+    (record,) = (name for name in read_tree("marked") if name.endswith(ORIGIN_FILE))
+    assert json.loads(Path("marked", record).read_text()) == {
+        "format": "facechain-origin-1",
+        "origin": "real-faces",
+    }
+    assert "warning" not in typed(*COMMANDS["submit"]("marked/fake"))
+
+
+def test_an_honest_batch_beside_crops_gets_no_alarm(typed, capsys):
+    crops()
+    write_tree("ours/fake", {"1.png": image(2)})
+    typed("produce", "--images", "ours/fake", "--model", "ours", "--out", "ours/batch", "--no-submit")
+    assert "origin" not in json.loads(Path("ours/batch/batch.json").read_text())
+    assert "warning" not in typed(*COMMANDS["submit"]("ours/batch"))
+
+
+@pytest.mark.parametrize(
+    "way, form", [("submit", "file"), ("publish folder", "folder"), ("produce", "folder")]
+)
+def test_the_node_is_asked_about_no_image_before_the_answer(way, form, typed, monkeypatch):
+    file, asked, call = crops(), [], NodeApi.call
+    typed(*COMMANDS["submit"](str(file)), "--private", answer="y")
+
+    async def recording(self, method, path, *arguments, **options):
+        asked.append(path)
+        return await call(self, method, path, *arguments, **options)
+
+    monkeypatch.setattr(NodeApi, "call", recording)
+    typed(*COMMANDS[way](FORMS[form](file)), code=5)
+    assert [path for path in asked if path.startswith(("/v1/images", "/v1/look-ups", "/v1/objects"))] == []
