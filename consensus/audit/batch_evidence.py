@@ -235,13 +235,18 @@ class RegisteredBatch:
 
     def images(self) -> Iterator[BatchMember]:
         """Yield the images in order. They are named by generator index or, if those repeat, by position."""
-        indices = (record.generator_index for part in self.parts for record in part.records)
-        are_distinct, first = len(set(indices)) == len(self), 0
+        stems = image_stems([record.generator_index for part in self.parts for record in part.records])
         for part in self.parts:
             for index, record in enumerate(part.records):
-                number = record.generator_index if are_distinct else first + index
-                yield BatchMember(part=part, index=index, record=record, stem=f"{number:08d}")
-            first += len(part.records)
+                yield BatchMember(part=part, index=index, record=record, stem=next(stems))
+
+
+def image_stems(generator_indices: Sequence[int]) -> Iterator[str]:
+    """Yield the names, without a suffix, of all the images of a batch, given their generator indices in order."""
+    are_distinct = len(set(generator_indices)) == len(generator_indices)
+    return (
+        f"{number:08d}" for number in (generator_indices if are_distinct else range(len(generator_indices)))
+    )
 
 
 def verify_batch(evidence: BatchEvidence, own: TrustAnchors) -> RegisteredBatch:

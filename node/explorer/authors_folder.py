@@ -8,7 +8,6 @@ from typing import Any
 
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.file_list import ListedFile
 from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
@@ -17,11 +16,14 @@ from facechain.node.api.views.batch_parts import stage_details
 from facechain.node.api.views.served_folder import README_BYTES, ServedFolder, file_rule, served_folder
 
 from .file_groups import FileGroup, groups_of
-from .readme_html import readme_html, readme_opening, readme_plain_text
+from .image_grid import is_published_file
+from .readme_html import FileLink, readme_html, readme_opening, readme_paths, readme_plain_text
+from .readme_links import linked_files
+from .set_indexes import PageIndexes
 
 
 def folder_view(
-    snapshot: ChainSnapshot, objects: ImageFileStore | None, data: Mapping[str, Any]
+    snapshot: ChainSnapshot, objects: ImageFileStore | None, data: Mapping[str, Any], indexes: PageIndexes
 ) -> dict[str, Any] | None:
     """Return the template values for a batch's published folder.
 
@@ -37,8 +39,7 @@ def folder_view(
     def is_shown(file: ListedFile) -> bool:
         if not file.is_image:
             return file_rule(snapshot, folder.objects).serves(file.digest, folder.attaching)
-        is_published = snapshot.files.state(snapshot.chain, file.digest) is FileState.PUBLISHED
-        return is_published and not folder.objects.hides(file.digest)
+        return is_published_file(snapshot, folder.objects, file.digest)
 
     groups: tuple[FileGroup, ...] = ()
     with suppress(FileRejected, OSError):  # the list may have been deleted since the overview was read
@@ -56,8 +57,9 @@ def folder_view(
     has_loose_image = bool(data["files"].held) and summary.files > summary.attachments + summary.shards
     readme = folder.readme_text()
     is_markdown = overview.readme is not None and overview.readme.path.lower() == "README.md".lower()
+    html = _linked_readme(snapshot, folder, readme, is_shown, indexes) if readme and is_markdown else None
     return {
-        "route": f"v1/batches/{folder.batch.hex()}/attachments/",
+        "route": _route(folder),
         "list_hash": folder.recorded.digest.hex(),
         "totals": summary,
         "groups": [(group, files) for group, files in rows if files],
@@ -67,11 +69,37 @@ def folder_view(
         "has_files_beside_shards": summary.shards > 0 and (any(held) or has_loose_image),
         "fits_in_zip": overview.fits_in_zip,
         "readme": readme_plain_text(readme) if readme and is_markdown else readme,
-        "readme_html": readme_html(readme) if readme and is_markdown else None,
+        "readme_html": html,
         "is_readme_cut": overview.readme is not None and overview.readme.size_bytes > README_BYTES,
         "opening": readme_opening(readme) if readme else "",
         "image_paths": _image_paths(snapshot, folder, data, is_shown, has_shards=summary.shards > 0),
     }
+
+
+def _route(folder: ServedFolder) -> str:
+    return f"v1/batches/{folder.batch.hex()}/attachments/"
+
+
+def _linked_readme(
+    snapshot: ChainSnapshot,
+    folder: ServedFolder,
+    text: str,
+    is_shown: Callable[[ListedFile], bool],
+    indexes: PageIndexes,
+) -> str | None:
+    """Render a README, with links to those of the folder's files that the list of files would link to."""
+    linked = linked_files(snapshot, folder, readme_paths(text), indexes)
+    # A batch's page is one level below the site's root.
+    links = {path: FileLink(address="#files") for path in linked.folders}
+    for path, file in linked.files.items():
+        if not is_shown(file):
+            continue
+        if file.is_image:
+            links[path] = FileLink(address=f"../image/{file.digest.hex()}")
+        elif file.size_bytes and folder.holds(file):
+            address = f"../{_route(folder)}{file.digest.hex()}"
+            links[path] = FileLink(address=address, saved_as=path.rpartition("/")[2])
+    return readme_html(text, links)
 
 
 def _image_paths(

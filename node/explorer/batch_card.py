@@ -20,7 +20,6 @@ from facechain.media.dataset.croissant import Published, croissant_for_page
 from facechain.media.dataset.fetched_texts import column_meanings, image_file_name
 from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.people import portrait_columns
-from facechain.media.dataset.published_labels import RecordedFile
 from facechain.media.dataset.table import CLUSTER, encode_row
 from facechain.media.dataset.table_summary import summarize_table
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
@@ -36,20 +35,23 @@ from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.api.views.batch_summary import StoredFiles
 from facechain.node.api.views.data_sets import is_placeholder_model
-from facechain.node.image_store.due.label_status import is_any_withdrawn
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.proofs.key_names import names_of
 from facechain.node.proofs.left_out_images import spread
 
 from .authors_folder import folder_view
-from .label_summaries import LabelColumn, LabelSummaries
+from .label_summaries import LabelColumn
+from .set_indexes import PageIndexes
 
 FORMATS_SAMPLED: Final = 8
 """From this many files, the page takes the formats of all."""
-COLUMNS_SHOWN_MAX: Final = 24
 _LOAD: Final = "\n".join(card.LOAD_LINES)
-_LOAD_FOLDER: Final = _LOAD.replace('"FOLDER"', '"imagefolder", data_dir="FOLDER"')
-"""The code sample that loads an author's own folder.
+_LOAD_FOLDER: Final = """import datasets
+
+splits = datasets.load_dataset("imagefolder", data_dir="FOLDER")
+for name, data in splits.items():
+    print(name, data[0])"""
+"""The code sample that loads an author's own folder, which need not have a split called "train".
 
 It names the loader, because such a folder has no facechain card. `datasets` could otherwise mistake the
 folder's tables for the data.
@@ -64,7 +66,7 @@ _INSTALL: Final = {
 def card_view(
     snapshot: ChainSnapshot,
     context: ApiContext,
-    summaries: LabelSummaries,
+    indexes: PageIndexes,
     data: Mapping[str, Any],
     link: BatchLink,
 ) -> dict[str, Any]:
@@ -74,15 +76,13 @@ def card_view(
     stages = {fact.id: fact.stage for fact in snapshot.revocations().sources_of(header)}
     generation = next((item for item in stages.values() if item.stage_type is StageType.GENERATION), None)
     is_hidden = hides_card(snapshot, parts, header)
-    published: tuple[LabelColumn, ...] | None = ()
-    if not is_hidden:
-        published = _published_labels(snapshot, context, summaries, parts, header=header, stages=stages)
+    published: tuple[LabelColumn, ...] | None = data["published"]
     recipe, row = data["recipe"], dict[str, object]({CLUSTER: 0} if data["clusters"] else {})
     if recipe is not None:
         row |= portrait_columns(recipe.seed, 0, recipe.options, "")
     authored = {column.name: column.kind for column in published or () if column.name not in row}
     refusal, suffixes = _sample_files(context, data)
-    if folder := folder_view(snapshot, context.objects, data):
+    if folder := folder_view(snapshot, context.objects, data, indexes):
         refusal = _folder_refusal(folder) or refusal
     elif _lacks_description(snapshot, context, parts, header, has_labels=published is not None):
         refusal = Refusal.LACKS_FILES
@@ -112,8 +112,6 @@ def card_view(
         "facts": about.facts,
         "folder": folder,
         "variety": about.variety and f"{about.variety}. {VARIETIES[about.variety]}",
-        "published": published,
-        "columns_shown": COLUMNS_SHOWN_MAX,
         "croissant": croissant,
         "refusal": refusal,
         "zip_name": zip_name(link.batch),
@@ -165,31 +163,6 @@ def _registration(snapshot: ChainSnapshot, data: Mapping[str, Any], link: BatchL
         cited_link=link.cited,
         version=data["version"],
     )
-
-
-def _published_labels(
-    snapshot: ChainSnapshot,
-    context: ApiContext,
-    summaries: LabelSummaries,
-    parts: Sequence[bytes],
-    *,
-    header: BatchHeader,
-    stages: Mapping[bytes, Stage],
-) -> tuple[LabelColumn, ...] | None:
-    """Return the published columns, or None if the batch has some that this node does not hand out."""
-    clustering, chain = stages.get(header.clustering), snapshot.chain
-    recorded = None if clustering is None else RecordedFile.in_stage(clustering.details)
-    if recorded is None:
-        return ()
-    is_gone = any(map(chain.erasures_of, parts)) or is_any_withdrawn(chain, (*parts, header.clustering))
-    if context.objects is None or is_gone or parts[0] in snapshot.hidden_ids:
-        return None
-    if not context.objects.has_labels(parts[0], recorded.digest):
-        return None
-    if (known := summaries.known(recorded)) is not None:
-        return known
-    file = context.objects.get_labels(parts[0], recorded.digest)
-    return None if file is None else summaries.of(file, recorded)
 
 
 def _sample_files(context: ApiContext, data: Mapping[str, Any]) -> tuple[Refusal | None, tuple[str, ...]]:

@@ -30,8 +30,6 @@ from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.base.sized_cache import SizedCache
 from facechain.node.proofs.revocation_status import RevocationReader
 
-from .label_summaries import LabelSummaries
-
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
@@ -104,7 +102,6 @@ class LabelCache:
 
     def __init__(self) -> None:
         self._parts = SizedCache[bytes, PartLabels](KEPT_BYTES)
-        self.published = LabelSummaries()
 
     def of(self, snapshot: ChainSnapshot, statement: Statement) -> PartLabels:
         """Return the labels of a batch statement that is on the chain."""

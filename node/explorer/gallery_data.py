@@ -15,7 +15,7 @@ from facechain.consensus.audit.combine_registrations import result_of
 from facechain.consensus.audit.model_terms import combined_terms
 from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Role, StageType
-from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES
+from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.built_in_models import facts_of
 from facechain.media.pixels.perceptual_hashing import HASH_BYTES as PHASH_BYTES
@@ -40,6 +40,7 @@ from facechain.node.store.schema import Table
 
 from .image_grid import face_view, verified_indexes
 from .revocation_status import ImageStatuses
+from .withdrawal_date import withdrawal_view
 
 if TYPE_CHECKING:
     import numpy as np
@@ -141,10 +142,10 @@ class Gallery:
         }
 
     def clusters(self, place: Place, opened: CachedBatch) -> list[dict[str, Any]]:
-        """Return the data for displaying a batch's clusters (groups of similar images), largest first.
+        """Return the data for the clusters (groups of similar images) of one part of a batch, largest first.
 
         Each cluster is shown by its most typical image: the one whose perceptual hash is closest to those of
-        the others.
+        the others. Pages count all the parts, with the module `cluster_index`.
         """
         import numpy as np
 
@@ -183,6 +184,7 @@ class Gallery:
             "built_in": facts_of(payload.artifact) if isinstance(payload, Stage) else None,
             "result": result_of(reasons).value,
             "reasons": reasons_view(reasons),
+            "withdrawal": withdrawal_view(self._snapshot, entry.id),
             "batches": total,
             "has_more_measurements": related.was_cut(entry.id),
             "measured": [
@@ -207,10 +209,15 @@ def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
 
     The number is stored in the last two bytes of the image's record.
     """
+    return clusters_in(opened.records)
+
+
+def clusters_in(records: Records) -> NDArray[np.uint16]:
+    """Return the cluster of each of these records."""
     import numpy as np
 
-    records = np.frombuffer(opened.records.packed, np.uint8).reshape(-1, RECORD_BYTES)
-    return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
+    columns = np.frombuffer(records.packed, np.uint8).reshape(-1, RECORD_BYTES)
+    return columns[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
 
 @old_keywords(looks="phashes")
@@ -232,11 +239,14 @@ def rank_by_typicality(
     names, starts, sizes = np.unique(clusters[order], return_index=True, return_counts=True)
     spreads: list[float | None] = [None] * len(names)
     if phashes is not None:
-        own = phashes[order]
-        bits = np.split(np.unpackbits(own, axis=1), starts[1:])
-        ones = np.stack([each.sum(axis=0, dtype=np.uint32) for each in bits])
-        middles = np.packbits(2 * ones >= sizes[:, np.newaxis], axis=1)
-        apart = np.bitwise_count(own ^ np.repeat(middles, sizes, axis=0)).sum(axis=1, dtype=np.uint32)
+        apart = np.zeros(len(order), np.uint32)
+        for (
+            column
+        ) in phashes.T:  # a byte at a time, because all the bits of a large set would take too much memory
+            own = column[order]
+            ones = np.add.reduceat(np.unpackbits(own[np.newaxis], axis=0), starts, axis=1, dtype=np.uint32)
+            middles = np.packbits(2 * ones >= sizes, axis=0)[0]
+            apart += np.bitwise_count(own ^ np.repeat(middles, sizes))
         order = order[np.lexsort((apart, clusters[order]))]
         spreads = list(np.add.reduceat(apart, starts) / sizes)
     for name, start, size, spread in zip(names, starts, sizes, spreads, strict=True):

@@ -8,25 +8,30 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, not_found
 from facechain.node.api.base.limits import FACES_PER_PAGE
 from facechain.node.api.base.parameters import optional_uint, path_hash, query_uint, read_hash, read_uint
 from facechain.node.api.handlers.data_set_handlers import search_words
 from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
+from facechain.node.api.views.batch_summary import SummaryReader
 from facechain.node.api.views.data_sets import DataSetQuery
 from facechain.node.index.catalogue import Catalogue, CatalogueEntry
 from facechain.node.proofs.key_names import names_of
 
-from .gallery_data import Gallery, clusters_of, producers_view
+from .cluster_index import ClusterIndex, cluster_column, cluster_index, cluster_tiles
+from .gallery_data import Gallery, producers_view
 from .image_grid import Page as FacePage
-from .image_grid import add_revocation_status, face_view
+from .image_grid import add_revocation_status, face_view, paginate
 from .page_helpers import Page, show_page
 from .revocation_status import ImageStatuses
+from .set_indexes import INDEXES, PageIndexes
+from .set_parts import SetParts
 
 BATCHES_PER_PAGE: Final = 6
 CARDS_PER_PAGE: Final = 12
+CLUSTERS_PER_PAGE: Final = 240
 MODELS_PER_PAGE: Final = 10
 BLOCKS_COUNTED: Final = 1_000
 """Number of recent blocks over which the pages count each producer's mined blocks."""
@@ -74,7 +79,7 @@ async def gallery(request: web.Request) -> web.Response:
 
 
 async def clusters(request: web.Request) -> web.Response:
-    """Show the clusters (groups of similar images) in a batch, each represented by its most typical image.
+    """Show the clusters (groups of similar images) in all parts of a batch, each represented by its most typical image.
 
     With `?cluster=N`, show the images of that one cluster instead.
     """
@@ -83,26 +88,41 @@ async def clusters(request: web.Request) -> web.Response:
     text = request.query.get("cluster")
     cluster = None if text is None else read_uint(text, "cluster", maximum=2**16 - 1)
 
-    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any, FacePage | None]:
-        place, entry = snapshot.chain.place_of(batch), snapshot.state.stage(batch)
-        opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
-        if place is None or opened is None or entry is None or entry.kind is not Kind.IMAGE_BATCH:
-            raise not_found(
-                STATEMENT_NOT_FOUND, f"this node has no records of batch {batch.hex()}", got=batch.hex()
-            )
-        shown = Gallery(snapshot, context.objects)
-        if cluster is None:
-            return shown.batch(batch, faces=0), shown.clusters(place, opened), None
-        numbers = (clusters_of(opened) == cluster).nonzero()[0]
-        pages = max(-(-len(numbers) // FACES_PER_PAGE), 1)
-        at = (min(number, pages) - 1) * FACES_PER_PAGE
-        faces = [face_view(opened, int(item), context.objects) for item in numbers[at : at + FACES_PER_PAGE]]
-        add_revocation_status(faces, ImageStatuses(snapshot))
-        page = FacePage(faces=faces, number=min(number, pages), pages=pages, total=len(numbers))
-        return shown.batch(batch, faces=0), [], page
+    def compute(snapshot: ChainSnapshot, indexes: PageIndexes) -> dict[str, Any]:
+        parts = SetParts.read(snapshot, batch)
+        shown = {
+            "id": batch.hex(),
+            "title": parts.title(snapshot),
+            "images": parts.images,
+            "result": SummaryReader(snapshot, context.objects).of(parts.ids).result.value,
+            "part": None if parts.is_whole else parts.headers[0],
+        }
+        if cluster is not None:
+            return {"batch": shown, "faces": _cluster_page(snapshot, context, parts, cluster, number)}
+        index = cluster_index(snapshot, parts, indexes) or ClusterIndex(clusters=())
+        at, pages, on_page = paginate(len(index.clusters), CLUSTERS_PER_PAGE, number)
+        tiles = cluster_tiles(snapshot, context.objects, parts, index.clusters[on_page])
+        return {"batch": shown, "clusters": tiles, "total": len(index.numbered), "number": at, "pages": pages}
 
-    card, found, faces = await context.reader.view(compute)
-    return await show_page(request, "clusters.html", batch=card, clusters=found, cluster=cluster, faces=faces)
+    values, is_preparing = await request.app[INDEXES].prepare(
+        lambda indexes: context.reader.view(lambda snapshot: compute(snapshot, indexes))
+    )
+    return await show_page(request, "clusters.html", cluster=cluster, is_preparing=is_preparing, **values)
+
+
+def _cluster_page(
+    snapshot: ChainSnapshot, context: ApiContext, parts: SetParts, cluster: int, number: int
+) -> FacePage:
+    """Return page `number` of the images in one cluster."""
+    images, statuses = (cluster_column(snapshot, parts) == cluster).nonzero()[0], ImageStatuses(snapshot)
+    number, pages, on_page = paginate(len(images), FACES_PER_PAGE, number)
+    faces = [
+        face_view(opened, index, context.objects)
+        for part, index in map(parts.locate, images[on_page].tolist())
+        if (opened := statuses.open(part)) is not None
+    ]
+    add_revocation_status(faces, statuses)
+    return FacePage(faces=faces, number=number, pages=pages, total=len(images))
 
 
 async def models(request: web.Request) -> web.Response:

@@ -10,6 +10,7 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import BatchHeader, Statement
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.proofs.batch_cache import CachedBatch
@@ -41,13 +42,18 @@ def face_page(
     """
     batches = [(item, item.header.batch) for item in statements]
     total = sum(0 if batch is None else batch.record_count for _, batch in batches)
-    pages = max(-(-total // per_page), 1)
-    number = min(number, pages)
-    first = (number - 1) * per_page
-    faces = list(_faces(batches, objects, first, first + per_page))
+    number, pages, shown = paginate(total, per_page, number)
+    faces = list(_faces(batches, objects, shown.start, shown.stop))
     if snapshot is not None:
         add_revocation_status(faces, ImageStatuses(snapshot))
     return Page(faces=faces, number=number, pages=pages, total=total)
+
+
+def paginate(total: int, per_page: int, number: int) -> tuple[int, int, slice]:
+    """Return the page's number, which is at most the last, the number of pages, and the items on that page."""
+    pages = max(-(-total // per_page), 1)
+    number = min(number, pages)
+    return number, pages, slice((number - 1) * per_page, number * per_page)
 
 
 def add_revocation_status(faces: Iterable[dict[str, Any]], standings: ImageStatuses) -> None:
@@ -121,6 +127,33 @@ def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: Ima
     for number in numbers:
         if standings.of_image(batch, number, opened.records[number].pixel_hash) is Result.VERIFIED:
             yield number
+
+
+def is_public_image(
+    snapshot: ChainSnapshot, objects: ImageFileStore | None, statuses: ImageStatuses, batch: bytes, index: int
+) -> bool:
+    """Return whether a page may choose to show the image at position `index` in a batch, and its path.
+
+    It may not if the image is private, unpublished, withdrawn, disputed, erased or hidden.
+    """
+    chain = snapshot.chain
+    place, opened = chain.place_of(batch), statuses.open(batch)
+    if place is None or opened is None or snapshot.text.hides(batch):
+        return False
+    if snapshot.files.publication_at(chain, place) is not Publication.PUBLISHED:
+        return False
+    if index not in verified_indexes([index], opened, statuses):
+        return False
+    erased = chain.erasures_of(batch)
+    if None in erased or index in erased:
+        return False
+    return is_published_file(snapshot, objects, opened.records[index].file_hash)
+
+
+def is_published_file(snapshot: ChainSnapshot, objects: ImageFileStore | None, digest: bytes) -> bool:
+    """Return whether the chain publishes the image with this file hash, and the operator has not hidden it."""
+    is_published = snapshot.files.state(snapshot.chain, digest) is FileState.PUBLISHED
+    return is_published and not (objects is not None and objects.hides(digest))
 
 
 def is_held(objects: ImageFileStore | None, digest: bytes) -> bool:

@@ -1,25 +1,37 @@
-"""Counts the values in the labels that a batch's author has published, for the batch's page."""
+"""Indexes the labels that a batch's author has published, so that the batch's page can count and filter them."""
 
 from __future__ import annotations
 
 import json
 from collections import Counter
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from threading import Lock
-from typing import Final
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.audit.batch_evidence import image_stems
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
 from facechain.media.dataset.table import encode_rows
 from facechain.media.dataset.table_summary import summarize_table
 from facechain.media.errors import FileRejected
-from facechain.node.base.bounded_dict import put_bounded
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
 
-SUMMARIES_KEPT: Final = 64
+from .set_indexes import IMAGES_MAX, PageIndexes
+from .set_parts import SetParts
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+COLUMNS_SHOWN_MAX: Final = 24
 VALUES_SHOWN_MAX: Final = 12
 """A published column with more different values is only counted."""
 VALUE_CHARACTERS_MAX: Final = 60
+NO_VALUE: Final = VALUES_SHOWN_MAX
+"""The code of an image that has no value in a column."""
+_TEXT_BYTES: Final = 600
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,44 +42,86 @@ class LabelColumn:
     kind: str | None
     """The type of its values, as in `TableSummary`."""
     different: int
-    values: tuple[tuple[str, int], ...]
-    """Each value with its number of images, if there are few. People's names are never listed."""
+    values: tuple[str, ...] = ()
+    """The values as they are shown, if there are few. People's names are never listed."""
+    codes: NDArray[np.uint8] | None = None
+    """For each image, the position of its value in `values`. None if the images cannot be filtered by this column."""
 
 
-class LabelSummaries:
-    """Summarises files of published labels one at a time, and keeps the results by the files' hashes. Thread-safe."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelIndex:
+    """The columns of a file of published labels. It has none if the file is unsafe to load."""
 
-    def __init__(self) -> None:
-        self._kept: dict[bytes, tuple[LabelColumn, ...]] = {}
-        self._lock = Lock()
+    columns: tuple[LabelColumn, ...] = ()
 
-    def known(self, recorded: RecordedFile) -> tuple[LabelColumn, ...] | None:
-        """Return the columns of a file that was summarised before, without waiting for another one."""
-        return self._kept.get(recorded.digest)
-
-    def of(self, data: bytes, recorded: RecordedFile) -> tuple[LabelColumn, ...]:
-        """Return the columns of a file, which are none if it is unsafe to load."""
-        with self._lock:
-            if (columns := self._kept.get(recorded.digest)) is None:
-                columns = ()
-                with suppress(FileRejected):
-                    columns = _summarize(PublishedLabels.parse(data, recorded))
-            put_bounded(self._kept, recorded.digest, columns, SUMMARIES_KEPT, refresh=True)
-            return columns
+    @property
+    def memory_bytes(self) -> int:
+        texts = sum(1 + len(column.values) for column in self.columns)
+        return _TEXT_BYTES * texts + sum(item.codes.nbytes for item in self.columns if item.codes is not None)
 
 
-def _summarize(labels: PublishedLabels) -> tuple[LabelColumn, ...]:
-    types = summarize_table(encode_rows(map(labels.labels_of, labels.rows)), counted=()).types
-    columns = []
-    for place, name in enumerate(labels.columns):
-        values = (row[place] for row in labels.rows.values() if row[place] is not None)
-        counts = Counter(item if isinstance(item, str) else json.dumps(item) for item in values)
-        is_listed = len(counts) <= VALUES_SHOWN_MAX and name not in {PERSON, PERSON_ID}
-        shown = tuple((_shortened(text), count) for text, count in counts.most_common()) if is_listed else ()
-        columns.append(LabelColumn(name=name, kind=types.get(name), different=len(counts), values=shown))
-    return tuple(columns)
+def label_index(
+    snapshot: ChainSnapshot,
+    objects: ImageFileStore,
+    parts: SetParts,
+    recorded: RecordedFile,
+    indexes: PageIndexes,
+) -> LabelIndex | None:
+    """Return the index of labels that this node serves, or None if their file is lost. It is empty until it is built."""
+    build, key = partial(_build, objects, parts, recorded), ("labels", parts.ids, recorded.digest)
+    index = indexes.get(snapshot, key, build, images=parts.images, file_bytes=recorded.size_bytes)
+    return LabelIndex() if key in indexes.missing else index
 
 
-def _shortened(text: str) -> str:
+def _build(
+    objects: ImageFileStore, parts: SetParts, recorded: RecordedFile, snapshot: ChainSnapshot
+) -> LabelIndex | None:
+    if (data := objects.get_labels(parts.linked[0], recorded.digest)) is None:
+        return None
+    try:
+        labels = PublishedLabels.parse(data, recorded)
+        types = summarize_table(encode_rows(map(labels.labels_of, labels.rows)), counted=()).types
+    except FileRejected:
+        return LabelIndex()
+    rows = None
+    if parts.is_whole and parts.images <= IMAGES_MAX:
+        indices = [record.generator_index for records in parts.records(snapshot) for record in records]
+        rows = [labels.rows.get(stem) for stem in image_stems(indices)]
+    return LabelIndex(columns=tuple(_column(labels, at, types, rows) for at in range(len(labels.columns))))
+
+
+def _column(
+    labels: PublishedLabels,
+    place: int,
+    types: Mapping[str, str | None],
+    rows: Sequence[Sequence[object] | None] | None,
+) -> LabelColumn:
+    """Index one column. `rows` has the row of each image, or is None if the rows cannot be matched with the images."""
+    import numpy as np
+
+    name = labels.columns[place]
+    counts = Counter(_text(row[place]) for row in labels.rows.values() if row[place] is not None)
+    is_listed = (
+        place < COLUMNS_SHOWN_MAX and len(counts) <= VALUES_SHOWN_MAX and name not in {PERSON, PERSON_ID}
+    )
+    if rows is None or not is_listed:
+        return LabelColumn(name=name, kind=types.get(name), different=len(counts))
+    code_of = {text: code for code, (text, _) in enumerate(counts.most_common())}
+    codes = (NO_VALUE if row is None or row[place] is None else code_of[_text(row[place])] for row in rows)
+    return LabelColumn(
+        name=name,
+        kind=types.get(name),
+        different=len(counts),
+        values=tuple(map(shortened, code_of)),
+        codes=np.fromiter(codes, np.uint8, len(rows)),
+    )
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else json.dumps(value)
+
+
+def shortened(text: str) -> str:
+    """Return the printable start of a column's name or value."""
     printable = "".join(filter(str.isprintable, text[: VALUE_CHARACTERS_MAX + 1]))
     return printable if len(text) <= VALUE_CHARACTERS_MAX else f"{printable[: VALUE_CHARACTERS_MAX - 1]}…"

@@ -34,17 +34,21 @@ from facechain.node.settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
 from .batch_labels import LabelCache
 from .block_list import BlockList
+from .block_strip import BlockStrip
 from .check_upload_page import audit_form, audit_image
 from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held
+from .image_in_set import image_in_set
 from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, network_page, node_url, peer_address, root_of, show_page
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
-from .search import FOUND_MAX, find, find_models, find_titles, is_short_hash
+from .search import FOUND_MAX, find, find_authors, find_models, find_titles, is_short_hash
+from .set_indexes import INDEXES, PageIndexes, SetIndexes
 from .statement_page import LABELS, PAGE_MAX, statement
 from .thumbnails import add_thumbnails
+from .withdrawal_date import withdrawal_view
 
 DATA_SETS_AT_HOME: Final = 6
 BATCHES_OF_A_KEY: Final = 3
@@ -70,6 +74,7 @@ class HomePageCache:
 
 
 FIRST_PAGE: Final[web.AppKey[HomePageCache]] = web.AppKey("first-page", HomePageCache)
+STRIP: Final[web.AppKey[BlockStrip]] = web.AppKey("block-strip", BlockStrip)
 
 
 async def index(request: web.Request) -> web.Response:
@@ -78,21 +83,23 @@ async def index(request: web.Request) -> web.Response:
     before = None if text is None else read_uint(text, "before")
     context, last = context_of(request), request.app[FIRST_PAGE]
 
-    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any]:
-        listed = last.folding.rows(snapshot, before)
+    def compute(snapshot: ChainSnapshot) -> dict[str, Any]:
+        values = {"listed": last.folding.rows(snapshot, before), "is_latest": before is None}
         if before is not None:
-            return listed, None
+            return values
         featured = featured_view(snapshot, context.objects, DATA_SETS_AT_HOME, last.featured)
-        return listed, Gallery(snapshot, context.objects).with_samples(featured)
+        return values | {
+            "newest": Gallery(snapshot, context.objects).with_samples(featured),
+            "strip": request.app[STRIP].view(snapshot, context.objects),
+        }
 
     if before is not None:
-        listed, newest = await context.reader.view(compute)
-        return await show_page(request, "index.html", listed=listed, newest=newest, is_latest=False)
+        return await show_page(request, "index.html", **await context.reader.view(compute))
     if last.shown != _cache_key(request):
         async with last.making:
             if last.shown != (shown := _cache_key(request)):
-                listed, newest = await context.reader.view(compute)
-                page = await show_page(request, "index.html", listed=listed, newest=newest, is_latest=True)
+                values, following = await context.reader.view(compute), context.node.status().following_peers
+                page = await show_page(request, "index.html", following_peers=following, **values)
                 last.shown, last.body = shown, (page.text or "").encode()
     return web.Response(body=last.body, content_type="text/html", charset="utf-8")
 
@@ -106,6 +113,7 @@ def _cache_key(request: web.Request) -> tuple[object, ...]:
         node.now_ms() // 1000,
         node.chain.tree.tip.hash,
         context.reader.hidden.ids(),
+        context.reader.hidden_files.changed_ns(),
         len(node.pool),
         0 if objects is None else objects.count,
         node.store_trouble(),
@@ -125,7 +133,11 @@ async def block(request: web.Request) -> web.Response:
         faces = face_page(
             statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
         )
-        return block_view(snapshot, at), faces
+        for face in faces.faces:
+            face["held"] = face["held"] and face["public"] and not face["against"]
+        view, checkpoint = block_view(snapshot, at), snapshot.state.checkpoint()
+        view["is_final"] = view["active"] and checkpoint is not None and view["height"] <= checkpoint[0]
+        return view, faces
 
     view, faces = await context.reader.view(compute)
     return await show_page(request, "block.html", block=view, faces=faces)
@@ -137,20 +149,24 @@ async def image(request: web.Request) -> web.Response:
     context = context_of(request)
     asked = search_of(context.node)
 
-    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any, Any, bool]:
+    def compute(snapshot: ChainSnapshot, indexes: PageIndexes) -> tuple[Any, Any, Any, bool]:
         view = image_view(snapshot, digest, asked)
         first = _deciding_claim(view)
         if first is None:
             return view, None, {"steps": []}, False
         view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
-        provenance = provenance_view(snapshot, bytes.fromhex(first["batch"]))
-        stored = snapshot.chain.statement(bytes.fromhex(first["batch"]))
+        batch, index = bytes.fromhex(first["batch"]), first["record_index"]
+        provenance, stored = provenance_view(snapshot, batch), snapshot.chain.statement(batch)
+        view["set"] = image_in_set(snapshot, context.objects, batch, index, indexes)
+        view["withdrawal"] = withdrawal_view(snapshot, batch, index)
         view["is_provable"] = stored is not None and request.app[LABELS].of(snapshot, stored[1]).is_provable
         objects, file_hash = context.objects, bytes.fromhex(first["file_hash"])
         view["is_regenerated"] = objects is not None and objects.is_regenerated(file_hash)
         return view, first, provenance, is_held(objects, file_hash)
 
-    view, first, provenance, held = await context.reader.view(compute)
+    (view, first, provenance, held), is_preparing = await request.app[INDEXES].prepare(
+        lambda indexes: context.reader.view(lambda snapshot: compute(snapshot, indexes))
+    )
     if first is not None:
         view["shows_file"] = held and not view["is_regenerated"]
         view["regenerated"] = None
@@ -163,6 +179,7 @@ async def image(request: web.Request) -> web.Response:
         first=first,
         provenance=provenance,
         held=held,
+        is_preparing=is_preparing,
         node_url=node_url(request),
     )
 
@@ -221,6 +238,8 @@ async def network(request: web.Request) -> web.Response:
         request,
         "network.html",
         activity=await context.reader.view(lambda snapshot: chain_activity(snapshot, request.app[CATALOGUE])),
+        strip=await context.reader.view(lambda snapshot: request.app[STRIP].view(snapshot, context.objects)),
+        following_peers=context.node.status().following_peers,
         waiting=waiting_statements(context.node),
         checkpoint=stored["checkpoint"],
         peer_address=peer_address(request),
@@ -245,7 +264,9 @@ async def search(request: web.Request) -> web.Response:
     ):  # no title or model name can divert a height or a hash
         found += await context.reader.view(
             lambda snapshot: (
-                find_models(snapshot, request.app[CATALOGUE], wanted) + find_titles(snapshot, wanted)
+                find_models(snapshot, request.app[CATALOGUE], wanted)
+                + find_titles(snapshot, wanted)
+                + find_authors(snapshot, wanted)
             )
         )
     if len(found) == 1:
@@ -305,6 +326,9 @@ def add_pages(app: web.Application) -> None:
     app[FIRST_PAGE] = HomePageCache()
     app[CATALOGUE] = app[CONTEXT].reader.catalogue
     app[LABELS] = LabelCache()
+    app[STRIP] = BlockStrip(app[FIRST_PAGE].folding)
+    app[INDEXES] = SetIndexes(app[CONTEXT].reader)
+    app.on_cleanup.append(app[INDEXES].close)
     add_portrait_checks(app)
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only

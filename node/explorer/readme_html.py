@@ -1,17 +1,23 @@
 """Renders an author's README from Markdown, for a batch's page, and finds its opening for link previews.
 
-The README is untrusted input. HTML tags in it are dropped, and each image is replaced by its alt text. Only
-absolute HTTP and HTTPS URLs become links. The parser needs quadratic time for some texts, so its time is limited.
+The README is untrusted input. HTML tags in it are dropped, and each image is replaced by its alt text. A link may
+lead to an HTTP or HTTPS URL, a mail address, a heading of the README, or a file that the caller names. Any other link
+stays text. The parser needs quadratic time for some texts, so its time is limited.
 """
 
 from __future__ import annotations
 
+import posixpath
 import re
 import time
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import lru_cache
+from html import escape
 from itertools import pairwise
 from typing import Any, Final
+from urllib.parse import quote, unquote
 
 from markdown_it import MarkdownIt
 from markdown_it.rules_block import StateBlock
@@ -40,6 +46,15 @@ _WEB_ADDRESS: Final = re.compile(r"https?://.{1,500}", re.IGNORECASE)
 
 Its length is limited, because a short README can refer to one URL thousands of times.
 """
+_MAIL_ADDRESS: Final = re.compile(r"mailto:[\w.+%'-]{1,200}@[\w.%-]{1,255}", re.IGNORECASE)
+_RELATIVE_ADDRESS: Final = re.compile(
+    r"(?!//)(?P<path>[^:?#]{0,2000})(?:\?[^#]{0,200})?(?:#(?P<heading>.{0,1000}))?"
+)
+_HEADING_PREFIX: Final = "readme-"
+"""Begins the id of each heading, so that an author cannot take over an id of the page, such as `#use`."""
+LINKED_PATHS_MAX: Final = 100
+_PATH_MARK: Final = re.compile(r'<a data-path="(\d+)">')
+"""Matches a link to a path in the cached HTML. An author cannot write it, because `<` is escaped."""
 _FRONT_MATTER: Final = re.compile(
     r"\A\s*+(?:---|\+\+\+)[ \t\r]*+\n(?:\s|#[^\n]*+)*+(?:(?:[\w\"'.-]++ *+[:=]|\{).*?)?^(?:---|\.\.\.|\+\+\+)[ \t\r]*+$",
     re.DOTALL | re.MULTILINE,
@@ -58,14 +73,44 @@ _UNSEEN_TO_END: Final = re.compile(
 """Like `_UNSEEN`, but an element that is not closed takes the rest, so a search takes linear time."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileLink:
+    """Where a link to one of the folder's paths leads."""
+
+    address: str
+    saved_as: str | None = None
+    """The name under which a browser saves the file, or None if the address is that of a page."""
+
+
 def readme_plain_text(text: str) -> str:
     """Return Markdown without its front matter and its HTML tags, for when `readme_html` gives up."""
     return _TAG.sub("", _UNSEEN_TO_END.sub("", _FRONT_MATTER.sub("", text))).strip()
 
 
-def readme_html(text: str) -> str | None:
-    """Return the text as HTML that is safe to embed, or None if that would be too long or take too long."""
-    return _read(text)[0]
+def readme_html(text: str, links: Mapping[str, FileLink] | None = None) -> str | None:
+    """Return the text as HTML that is safe to embed, or None if that would be too long or take too long.
+
+    `links` has the targets of those `readme_paths` that may be linked.
+    """
+    html, _, paths = _read(text)
+    if html is None:
+        return None
+    tags = [_opening_tag((links or {}).get(path)) for path in paths]
+    if len(html) + sum(len(tags[int(number)]) for number in _PATH_MARK.findall(html)) > HTML_CHARACTERS_MAX:
+        return None
+    return _PATH_MARK.sub(lambda mark: tags[int(mark[1])], html)
+
+
+def _opening_tag(link: FileLink | None) -> str:
+    if link is None:
+        return "<a>"
+    download = "" if link.saved_as is None else f' download="{escape(link.saved_as)}" rel="nofollow"'
+    return f'<a href="{escape(link.address)}"{download}>'
+
+
+def readme_paths(text: str) -> tuple[str, ...]:
+    """Return the first paths in its own folder that the text links to."""
+    return _read(text)[2]
 
 
 def readme_opening(text: str) -> str:
@@ -74,8 +119,8 @@ def readme_opening(text: str) -> str:
 
 
 @lru_cache(maxsize=16)
-def _read(text: str) -> tuple[str | None, str]:
-    """Return the HTML and the opening of a text."""
+def _read(text: str) -> tuple[str | None, str, tuple[str, ...]]:
+    """Return the HTML and the opening of a text, and the paths that the HTML's `_PATH_MARK`s stand for."""
     text = _FRONT_MATTER.sub("", text)
     markdown = _parser(min(max(len(text) / _CHARACTERS_PER_SECOND, PARSE_SECONDS_MIN), PARSE_SECONDS_MAX))
     if _table_cells(text) <= TABLE_CELLS_MAX:
@@ -85,15 +130,16 @@ def _read(text: str) -> tuple[str | None, str]:
         tokens = markdown.parse(text, references)
         opening = _shortened(_first_paragraphs(markdown, tokens, references))
     except (TimeoutError, RecursionError):
-        return None, ""
+        return None, "", ()
+    links = _Links(tokens)
     for token in tokens:
         token.attrs.pop("style", None)  # the page's policy forbids inline styles
         if token.type in {"heading_open", "heading_close"}:
             token.tag = f"h{min(int(token.tag[1]) + _HEADINGS_ABOVE, 6)}"
         for child in token.children or ():
-            _disarm(child)
+            _disarm(child, links)
     html: str = markdown.renderer.render(tokens, markdown.options, {})
-    return html if len(html) <= HTML_CHARACTERS_MAX else None, opening
+    return html if len(html) <= HTML_CHARACTERS_MAX else None, opening, tuple(links.paths)
 
 
 def _first_paragraphs(
@@ -199,12 +245,55 @@ def _table_cells(text: str) -> int:
     return cells
 
 
-def _disarm(token: Token) -> None:
+class _Links:
+    """Decides where the links of one README lead."""
+
+    def __init__(self, tokens: Sequence[Token]) -> None:
+        self.paths: dict[str, int] = {}
+        """The paths that are linked to, each with its number."""
+        self._headings: dict[str, Token] = {}
+        seen = Counter[str]()
+        for token, following in pairwise(tokens):
+            if token.type == "heading_open":
+                words = (
+                    item.content for item in following.children or () if item.type in {"text", "code_inline"}
+                )
+                name = _anchor("".join(words))
+                self._headings.setdefault(f"{name}-{seen[name]}" if seen[name] else name, token)
+                seen[name] += 1
+
+    def attributes(self, address: str) -> dict[str, str | int | float]:
+        """Return the attributes of a link to `address`. They are empty if it must stay text."""
+        if _WEB_ADDRESS.fullmatch(address):
+            return {"href": address, "rel": "nofollow ugc noopener"}
+        if mail := _MAIL_ADDRESS.fullmatch(address.partition("?")[0]):
+            return {"href": mail[0], "title": unquote(mail[0].partition(":")[2])}
+        if (relative := _RELATIVE_ADDRESS.fullmatch(address)) is None:
+            return {}
+        path = posixpath.normpath(unquote(relative["path"]).lstrip("/"))
+        if path == "." or path.lower() == "README.md".lower():
+            return self._to_heading(_anchor(unquote(relative["heading"] or "")))
+        if path not in self.paths and len(self.paths) >= LINKED_PATHS_MAX:
+            return {}
+        return {"data-path": self.paths.setdefault(path, len(self.paths))}
+
+    def _to_heading(self, name: str) -> dict[str, str | int | float]:
+        if not name:
+            return {"href": "#readme"}
+        if (heading := self._headings.get(name)) is None:
+            return {}
+        heading.attrs["id"] = _HEADING_PREFIX + name
+        return {"href": f"#{_HEADING_PREFIX}{quote(name)}"}
+
+
+def _anchor(heading: str) -> str:
+    """Return the name by which links refer to a heading on GitHub and on the Hugging Face Hub."""
+    return re.sub(r"[^\w -]", "", heading.strip().lower()).replace(" ", "-")
+
+
+def _disarm(token: Token, links: _Links) -> None:
     if token.type == "image":
         token.type, token.attrs, token.children = "text", {}, None
         token.content = _TAG.sub("", token.content)
     elif token.type == "link_open":
-        address = str(token.attrs["href"])
-        token.attrs = (
-            {"href": address, "rel": "nofollow ugc noopener"} if _WEB_ADDRESS.fullmatch(address) else {}
-        )
+        token.attrs = links.attributes(str(token.attrs["href"]))

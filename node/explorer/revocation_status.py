@@ -25,7 +25,7 @@ class ImageStatuses:
     def of_batch(self, batch: bytes) -> Result:
         """Return a batch's revocation status, such as verified, withdrawn or disputed."""
         if batch not in self._batches:
-            opened, chain = self._open(batch), self._snapshot.chain
+            opened, chain = self.open(batch), self._snapshot.chain
             header = None if opened is None else opened.batch
             if header is None and (place := chain.place_of(batch)) is not None:
                 header = chain.header_at(place)[1].batch
@@ -36,7 +36,8 @@ class ImageStatuses:
             )
         return self._batches[batch]
 
-    def _open(self, batch: bytes) -> CachedBatch | None:
+    def open(self, batch: bytes) -> CachedBatch | None:
+        """Return a decoded batch, or None if it is not on the chain or was pruned. A page decodes each only once."""
         if batch not in self._opened:
             chain = self._snapshot.chain
             place = chain.place_of(batch)
@@ -49,7 +50,7 @@ class ImageStatuses:
         If this node has no registration of the image, as before its batch is mined, it knows of no withdrawal
         or dispute either. The result is then `VERIFIED`.
         """
-        opened = self._open(batch)
+        opened = self.open(batch)
         chain = self._snapshot.chain
         is_named = opened is None or index in opened.named
         if is_named or len(chain.claims_of_pixels(pixel_hash, limit=2)) > 1:

@@ -86,9 +86,8 @@ def is_short_hash(text: str) -> bool:
 
 def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
     """Return the newest data sets that match the text and have one of its words in their title."""
-    digits = _HASH.fullmatch(text.lower())
-    if digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN:
-        return []  # a title that quotes a hash must not hide that nothing has this hash
+    if _names_a_hash(text):
+        return []
     names, words = names_of(snapshot.chain, snapshot.state), search_form(text).split()
     found = find_data_sets(snapshot, names, DataSetQuery(words=text, limit=FOUND_MAX))
     return [
@@ -98,6 +97,21 @@ def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
         for entry in found.entries
         if entry.title and any(word in search_form(entry.title) for word in words)
     ]
+
+
+def find_authors(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
+    """Return the accounts whose name has every word of the text. `find` returns those with exactly that name."""
+    if _names_a_hash(text) or not (words := search_form(text).split()):
+        return []
+    names = ((key, search_form(name)) for key, name in names_of(snapshot.chain, snapshot.state).items())
+    keys = (key for key, name in names if name != search_form(text) and all(word in name for word in words))
+    return [SearchResult(kind="account", name=key.hex()) for key in islice(keys, FOUND_MAX)]
+
+
+def _names_a_hash(text: str) -> bool:
+    """Return whether a text is a long hash. A title or name that quotes it must not hide that nothing has this hash."""
+    digits = _HASH.fullmatch(text.lower())
+    return digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN
 
 
 def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> list[SearchResult]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 from aiohttp import web
@@ -29,6 +30,8 @@ from .batch_labels import LabelCache
 from .image_grid import face_page
 from .page_helpers import link_view, show_page
 from .revocation_status import ImageStatuses
+from .set_indexes import INDEXES, PageIndexes
+from .withdrawal_date import withdrawal_view
 
 PAGE_MAX: Final = 10_000_000
 LABELS: Final[web.AppKey[LabelCache]] = web.AppKey("labels", LabelCache)
@@ -41,10 +44,12 @@ async def statement(request: web.Request) -> web.Response:
     _check_network(request)
     statement_id = await _statement_for(context, path_hash(request, "id"))
 
-    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus) -> dict[str, Any]:
+    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus, indexes: PageIndexes) -> dict[str, Any]:
         from .data_set import data_set_view
 
-        data = data_set_view(snapshot, statement_id, context.objects, labels, query=query, number=number)
+        data = data_set_view(
+            snapshot, statement_id, context.objects, labels, query=query, number=number, indexes=indexes
+        )
         statements = () if data or pooled.statement is None else (pooled.statement,)
         place = snapshot.chain.place_of(statement_id)
         waiting = None if pooled.statement is None else pooled.statement.header
@@ -59,31 +64,32 @@ async def statement(request: web.Request) -> web.Response:
             ),
             "against": result_of(reasons).value,
             "reasons": reasons_view(reasons),
+            "withdrawal": withdrawal_view(snapshot, statement_id),
         }
 
-    values = await context.statement_view(statement_id, compute)
+    async def with_card(indexes: PageIndexes) -> dict[str, Any]:
+        values = await context.statement_view(statement_id, partial(compute, indexes=indexes))
+        return values | await _card(request, values["data"], indexes) if values["data"] else values
+
+    values, is_preparing = await request.app[INDEXES].prepare(with_card)
     header, data = values["header"], values["data"]
     if header is None or header.batch is None:
         return await show_page(request, "statement.html", **values)
     if data:
         if values["against"] == Result.VERIFIED:
             values["against"] = data["summary"].result.value
-        values |= await _card(request, data)
-        return await show_page(request, "batch.html", link=link_view(request, data["id"]), **values)
+        link = link_view(request, data["id"])
+        return await show_page(request, "batch.html", link=link, is_preparing=is_preparing, **values)
     title = await _title(context, statement_id, header.batch)
     return await show_page(request, "batch_unavailable.html", batch_title=title, **values)
 
 
-async def _card(request: web.Request, data: dict[str, Any]) -> dict[str, Any]:
+async def _card(request: web.Request, data: dict[str, Any], indexes: PageIndexes) -> dict[str, Any]:
     """Return the card of a published batch, and why no zip is offered now, if none is."""
     if data["publication"] != Publication.PUBLISHED:
         return {"card": None}
-    context, summaries, link = (
-        context_of(request),
-        request.app[LABELS].published,
-        link_to(request, data["id"]),
-    )
-    card = await context.reader.view(lambda snapshot: card_view(snapshot, context, summaries, data, link))
+    context, link = context_of(request), link_to(request, data["id"])
+    card = await context.reader.view(lambda snapshot: card_view(snapshot, context, indexes, data, link))
     # The page only estimates, so a refused download says what it found. Anybody can put that into a link, so it is
     # shown as a past event and removes no button.
     refusal = card["refusal"] or why_no_download(context)

@@ -18,7 +18,7 @@ COMMAND = (sys.executable, "-m", "facechain")
 WAIT_SECONDS = 600
 README = f"""# Folder
 
-Patterns for *testing*, by [a lab](https://lab.example).
+Patterns for *testing*, by [a lab](https://lab.example). See [how to use them](#usage), or [the cats](cats/).
 
 ## Splits
 
@@ -48,7 +48,7 @@ class Exhibition:
         self._options = ("--api", self.url, "--data-dir", network["wallet"])
 
     def fill(self):
-        """Register five batches, then withdraw some of it and attest one face."""
+        """Register six batches, then withdraw some of it and attest one face."""
         faces = self._produce("faces", FACES)
         people = ("--generator=portraits", "--per-person=4", "--title=Test <people>, four times each")
         self._produce("people", PEOPLE * 4, *people)
@@ -61,7 +61,9 @@ class Exhibition:
             "--title=Folder",
             "--terms=CC0",
             readme=README,
+            folders=("cats", "dogs", f"other animals/{'LongWord' * 6}"),
         )
+        self._publish_labels()
         self.run("retract", self.batch_of(faces[0]), "--record", "1", "--reason", "Looks like a <person>")
         self.run("retract", self.batch_of(gone[0]), "--reason", "The wrong model")
         self.run("attest", str(faces[0]), "--note", "cpu", key="submitter")
@@ -73,12 +75,35 @@ class Exhibition:
         )
         return sorted((self.root / name / "images").iterdir())
 
-    def _submit(self, name, numbers, *options, readme=None):
+    def _publish_labels(self):
+        """Register pictures with a table of the author's own labels."""
+        folder = self.root / "theirs"
+        folder.mkdir()
+        rows = [f"file_name,mood,{'LongWord' * 9}"]
+        for number in range(3 * FEW, 4 * FEW):
+            (folder / f"{number}.png").write_bytes(make_picture(number).data)
+            rows.append(
+                f"{number}.png,{('calm', 'سعيد', '<b>')[number % 3]},{'LongValue' * 8 * (number % 2)}"
+            )
+        (folder / "metadata.csv").write_text("\n".join(rows), encoding="utf-8")
+        options = (
+            "--model=other",
+            "--title=Labelled",
+            "--terms=CC0",
+            "--publish-labels",
+            "--clusters=2",
+            "--yes",
+        )
+        self.run("produce", f"--images={folder}", f"--out={self.root / 'labelled'}", *options)
+
+    def _submit(self, name, numbers, *options, readme=None, folders=("",)):
         """Register pictures that no model made; return their files in order."""
         folder = self.root / name
         folder.mkdir()
         for number in numbers:
-            (folder / f"{number:02}.png").write_bytes(make_picture(number).data)
+            file = folder / folders[number % len(folders)] / f"{number:02}.png"
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(make_picture(number).data)
         if readme is not None:
             (folder / "README.md").write_text(readme)
         self.run("submit", "--batch", str(folder), *options)

@@ -58,6 +58,7 @@ def visits(url):
     valid_file = _ask(f"{url}/v1/objects/{faces[2]['file_hash']}")
     (people,) = ask("/v1/datasets", q="people")["data_sets"]
     (folder,) = ask("/v1/datasets", q="folder")["data_sets"]
+    (labelled,) = ask("/v1/datasets", q="labelled")["data_sets"]
     portraits = next(item for item in batches if item["id"] == people["id"])["batch"]["model"]
     pages = {
         "home": "/",
@@ -65,6 +66,8 @@ def visits(url):
         "data-sets": "/datasets",
         "batch-people": people["link"].removeprefix(url),
         "batch-folder": folder["link"].removeprefix(url),
+        "batch-folder-filtered": f"/statement/{folder['id']}?folder=cats",
+        "batch-labelled": f"/statement/{labelled['id']}?label.mood=calm",
         "model-portraits": f"/model/{portraits}",
         "gallery": "/gallery",
         "clusters": f"/gallery/{public['id']}",
@@ -86,6 +89,7 @@ def visits(url):
         "image-attested": f"/image/{faces[0]['pixel_hash']}",
         "image-withdrawn": f"/image/{faces[1]['pixel_hash']}",
         "image": f"/image/{faces[2]['pixel_hash']}",
+        "image-in-folder": f"/image/{make_picture(26).pixel_hash.hex()}",
         "image-private": f"/image/{unseen['pixel_hash']}",
     }
     lost = {

@@ -55,6 +55,7 @@ _READER_THREADS: Final = {
     Lane.UPKEEP: 1,
     Lane.DOWNLOADS: 1,
     Lane.FACE_FILTERS: 1,
+    Lane.SET_INDEXES: 1,
     Lane.LOSSES: 1,
     Lane.WITHDRAWALS: 1,
     Lane.UPLOADED_PROOFS: 1,
@@ -224,7 +225,7 @@ class SnapshotReader:
     ) -> None:
         self._chain = chain
         self.hidden = hidden or HiddenStatements()
-        self._hidden_files = hidden_files or HiddenImages()
+        self.hidden_files = hidden_files or HiddenImages()
         self._hidden_text = HiddenTextIndex()
         self._counts = CountsCache()
         self.batches = BatchCache()
@@ -336,7 +337,7 @@ class SnapshotReader:
                 proposals=self._proposals,
                 hidden_text=self._hidden_text,
                 hidden_ids=self.hidden.ids(),
-                hidden_files=self._hidden_files,
+                hidden_files=self.hidden_files,
                 is_quick=is_quick,
             )
 

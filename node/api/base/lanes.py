@@ -26,6 +26,8 @@ class Lane(StrEnum):
     """The work for a batch's zip, table or proof file. Their handlers enter this lane, and have their own limits."""
     FACE_FILTERS = "face-filters"
     """The labels that a new filter of faces by address needs. They take seconds for a large batch."""
+    SET_INDEXES = "set-indexes"
+    """The indexes of a large data set's clusters, folders and labels, which its pages need."""
     LOSSES = "losses"
     """Visitors' queries for the images that other batches would lose through a withdrawal.
 

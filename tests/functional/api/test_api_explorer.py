@@ -87,7 +87,8 @@ async def test_block_page_shows_held_faces_and_says_which_are_not(tmp_path: Path
         for item in told.pictures:
             assert f'href="../image/{item.pixel_hash.hex()}"' in page
         preview, grid = (await served.page(f"/statement/{told.batch.id.hex()}")).split('id="images"')
-        assert preview.count('<img class="face') == grid.count('<img class="face') == 3
+        preview, clusters = preview.split('id="clusters"')
+        assert [part.count('<img class="face') for part in (preview, clusters, grid)] == [3, 3, 3]
 
 
 async def test_block_page_goes_through_many_faces_in_pages() -> None:

@@ -4,6 +4,7 @@ import html
 import re
 import shlex
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from urllib.parse import urlencode
@@ -11,14 +12,15 @@ from urllib.parse import urlencode
 import pytest
 
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
-from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Retract
 from facechain.media.portraits.labels import requested_columns
 from facechain.media.portraits.options import PortraitOptions
 from support.api import serve, write_objects
-from support.chain import SUBMITTER, make_batch, make_stage, seed
+from support.chain import ADMIN, STRANGER, SUBMITTER, make_batch, make_stage, seed
 from support.made_up_portraits import CLUSTERS, SEED, TERMS, record_of, register_portraits
 from support.pictures import make_picture
+from support.statements import grant
 
 FOUR = PortraitOptions(per_person=4)
 PARTS = ([400, 401, *range(403, 430)], range(430, 540))
@@ -35,6 +37,16 @@ def shown(page: str) -> list[int]:
 def commands(page: str) -> list[list[str]]:
     found = re.findall(r'<p class="command">(.*?)</p>', page)
     return [shlex.split(html.unescape(re.sub("<.*?>", "", line))) for line in found]
+
+
+async def test_search_finds_an_author_by_a_part_of_the_name() -> None:
+    async with serve() as served:
+        await served.node.put(
+            ADMIN, replace(grant(Role.SUBMITTER, STRANGER), note="name: Vision Lab, Example University")
+        )
+        await served.node.seal(2)
+        assert STRANGER.public.hex() in await served.page("/search?q=vision+lab")
+        assert "datasets?q=nobody" in await served.page("/search?q=nobody", status=404)
 
 
 async def test_each_part_shows_the_whole_data_set() -> None:

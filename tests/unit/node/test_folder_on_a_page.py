@@ -26,10 +26,24 @@ from facechain.node.explorer.readme_html import readme_html, readme_opening, rea
             "[a](https://lab.example)",
             '<p><a href="https://lab.example" rel="nofollow ugc noopener">a</a></p>',
         ),
+        (
+            "[a](#known-limits)\n# Known *limits*!",
+            '<p><a href="#readme-known-limits">a</a></p><h3 id="readme-known-limits">Known <em>limits</em>!</h3>',
+        ),
+        (
+            "[a](README.md#b-1)\n# b\n# b",
+            '<p><a href="#readme-b-1">a</a></p><h3>b</h3><h3 id="readme-b-1">b</h3>',
+        ),
+        ("[a](#use) [b](//other.example/a) [c](ftp://other.example)", "<p><a>a</a> <a>b</a> <a>c</a></p>"),
+        (
+            "[a](mailto:b@lab.example?attach=c)",
+            '<p><a href="mailto:b@lab.example" title="b@lab.example">a</a></p>',
+        ),
+        ('`<a data-path="0">`', "<p><code>&lt;a data-path=&quot;0&quot;&gt;</code></p>"),
         ("|a|\n|-:|", "<table><thead><tr><th>a</th></tr></thead></table>"),
     ],
 )
-def test_readme_loads_nothing_and_links_only_to_the_web(text, expected):
+def test_readme_loads_nothing_and_keeps_only_safe_links(text, expected):
     assert readme_html(text).replace("\n", "") == expected
 
 

@@ -1,0 +1,128 @@
+"""Keeps the indexes by which visitors find images in a data set: its clusters, its folders and its labels.
+
+An index depends only on what the author signed, so it never goes stale. It also knows nothing of what the node
+withholds. Each page decides that anew, before it uses an index.
+
+A small index is built by the request that needs it. A large one takes seconds, so it is built in a lane of its own,
+one at a time. Requests wait for it briefly, without occupying a thread, and then get a page that says what is missing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Protocol, TypeVar, cast
+
+from aiohttp import web
+
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.base.shared_tasks import SharedTasks
+from facechain.node.base.sized_cache import SizedCache
+
+KEPT_BYTES: Final = 64 * 2**20
+"""Size limit of all indexes together. The three of a set with `IMAGES_MAX` images fit."""
+IMAGES_MAX: Final = 2**20
+"""A larger set cannot be filtered by folder or label."""
+SMALL_IMAGES: Final = 2_000
+SMALL_FILE_BYTES: Final = 2**18
+"""An index of at most `SMALL_IMAGES` images, from a file of at most this size, takes a few milliseconds."""
+WAIT_SECONDS: Final = 3.0
+WAITING_MAX: Final = 32
+"""Most indexes that wait to be built. A page that needs a further one does without it."""
+_ENTRY_BYTES: Final = 4_096
+
+T = TypeVar("T")
+
+
+class Index(Protocol):
+    """An index that can be cached."""
+
+    @property
+    def memory_bytes(self) -> int:
+        """An estimate of the memory that it takes."""
+
+
+IndexT = TypeVar("IndexT", bound=Index)
+_Build = Callable[[ChainSnapshot], Index | None]
+
+
+class PageIndexes:
+    """Gives one request the indexes that are at hand, and notes those that it must wait for."""
+
+    def __init__(self, kept: SizedCache[Hashable, Index]) -> None:
+        self._kept = kept
+        self.missing: dict[Hashable, _Build] = {}
+        self.built: dict[Hashable, Index | None] = {}
+        """The results that this request has waited for. The cache may drop them before they are used."""
+
+    def get(
+        self,
+        snapshot: ChainSnapshot,
+        key: Hashable,
+        build: Callable[[ChainSnapshot], IndexT | None],
+        *,
+        images: int,
+        file_bytes: int = 0,
+    ) -> IndexT | None:
+        """Return an index, or None if it is not ready or its file cannot be read.
+
+        `key` must determine the result of `build`, which returns None if a file is lost. `images` and `file_bytes`
+        say how much it has to read.
+        """
+        if key in self.built:
+            return cast("IndexT | None", self.built[key])
+        if (index := self._kept.get(key)) is not None:
+            return cast("IndexT", index)
+        if images <= SMALL_IMAGES and file_bytes <= SMALL_FILE_BYTES:
+            return _keep(self._kept, key, build(snapshot))
+        self.missing[key] = build
+        return None
+
+
+class SetIndexes:
+    """The indexes of all data sets. Use it on the event loop."""
+
+    def __init__(self, reader: SnapshotReader) -> None:
+        self._reader = reader
+        self._kept = SizedCache[Hashable, Index](KEPT_BYTES)
+        self._building: SharedTasks[Index | None] = SharedTasks("indexing data sets", WAITING_MAX)
+
+    async def prepare(self, page: Callable[[PageIndexes], Awaitable[T]]) -> tuple[T, bool]:
+        """Return the values that `page` computes, and whether an index that it needs is still being built.
+
+        `page` is called again if an index that it lacked becomes ready within `WAIT_SECONDS`.
+        """
+        indexes = PageIndexes(self._kept)
+        values = await page(indexes)
+        await asyncio.gather(*(self._wait_for(indexes, *item) for item in indexes.missing.items()))
+        if indexes.built:
+            indexes.missing.clear()
+            values = await page(indexes)
+        return values, bool(indexes.missing)
+
+    async def _wait_for(self, indexes: PageIndexes, key: Hashable, build: _Build) -> None:
+        with suppress(ApiProblem):
+            indexes.built[key] = await self._building.run(key, partial(self._build, key, build), WAIT_SECONDS)
+
+    async def _build(self, key: Hashable, build: _Build) -> Index | None:
+        if (index := self._kept.get(key)) is not None:
+            return index
+        with in_lane(Lane.SET_INDEXES):
+            return _keep(self._kept, key, await self._reader.view(build))
+
+    async def close(self, _app: web.Application) -> None:
+        """Cancel the indexes that wait to be built."""
+        await self._building.close()
+
+
+INDEXES: Final[web.AppKey[SetIndexes]] = web.AppKey("set-indexes", SetIndexes)
+
+
+def _keep(kept: SizedCache[Hashable, Index], key: Hashable, index: IndexT | None) -> IndexT | None:
+    if index is not None:
+        kept.put(key, index, _ENTRY_BYTES + index.memory_bytes)
+    return index

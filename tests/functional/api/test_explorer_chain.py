@@ -1,0 +1,107 @@
+"""The strip of the newest blocks, what the pages say about peers, and a block's page."""
+
+import re
+
+from facechain.consensus.payloads import Checkpoint, Retract
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.node.explorer import block_strip
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
+from support.api import register, serve, write_objects
+from support.chain import ADMIN, SUBMITTER, ChainBuilder
+from support.file_requests import Authors, ask
+from support.live import live_node
+from support.pictures import make_picture, picture_batch
+
+
+def tiles(page):
+    """Return the markup of each tile of the strip by its height."""
+    strip = page.partition('<ol class="chain"')[2].partition("</ol>")[0]
+    return {int(height): tile for height, tile in re.findall(r'(?s)<li id="s(\d+)"(.*?)</li>', strip)}
+
+
+def faces(page):
+    return set(re.findall(r"thumbnail/(\w+)", "".join(tiles(page).values())))
+
+
+async def test_strip_links_blocks_folds_empty_ones_and_marks_finality():
+    async with serve() as served:
+        await register(served.node)
+        await served.node.seal(4)
+        active = served.node.chain.tree.active
+        assert "No block is final yet" in await served.page("/")
+        await served.node.put(ADMIN, Checkpoint(height=4, block_hash=active[4].hash))
+        await served.node.seal()
+        nonce = (await served.get("/v1/blocks/1"))["nonce"]
+        for path in ("/", "/network", "/about"):
+            shown = tiles(await served.page(path))
+            assert list(shown) == [7, 4, 1, 0]
+            assert "Not final yet" in shown[7]
+            assert "Final from here" in shown[4]
+            for height, previous in ((7, 4), (4, 1), (1, 0)):
+                assert f'href="./block/{active[previous].hash.hex()}"' in shown[height]
+            assert "5 images" in shown[1]
+            assert f"<code>{nonce}</code>" in shown[1]
+
+
+async def test_strip_leaves_out_images_that_are_withheld(tmp_path):
+    objects, hidden = tmp_path / "objects", tmp_path / "hidden"
+    folders = ImageFolders.at(objects, fetched_bytes=0, hidden=hidden)
+    pictures, private = [make_picture(number) for number in range(4)], make_picture(9)
+    digests = [item.file_hash.hex() for item in pictures]
+    write_objects(objects, (*pictures, private))
+    async with serve(objects=objects, images=folders) as served:
+        await served.node.put(SUBMITTER, *picture_batch([private], public=False))
+        batch = await served.node.put(SUBMITTER, *picture_batch(pictures))
+        await served.node.seal()
+        assert faces(await served.page("/")) == set(digests)
+        await served.node.put(SUBMITTER, Retract(target=batch.id, record=0, reason=""))
+        await served.node.put(SUBMITTER, Erasure(batch=batch.id, record=1).payload())
+        await served.node.seal()
+        assert faces(await served.page("/")) == set(digests[2:])
+        assert f"thumbnail/{digests[0]}" not in await served.page("/block/1")
+        hide(hidden, pictures[2].file_hash)
+        assert faces(await served.page("/network")) == {digests[3]}
+        hide_statement(hidden, batch.id)
+        assert not faces(await served.page("/network"))
+
+
+async def test_strip_is_built_once_for_each_tip(monkeypatch):
+    searched = []
+    monkeypatch.setattr(block_strip, "_faces", lambda *arguments: searched.append(arguments[-1]) or ())
+    async with serve() as served:
+        await register(served.node)
+        for path in ("/", "/network", "/about"):
+            await served.page(path)
+        assert searched == [1]
+        await served.node.seal()
+        await served.page("/network")
+        assert searched == [1, 1]
+
+
+async def test_block_page_shows_nonce_target_and_signature_unfolded():
+    async with serve() as served:
+        await served.node.seal()
+        block = await served.get("/v1/blocks/1")
+        unfolded = (await served.page("/block/1")).partition("<details>")[0]
+        assert "<dt>Nonce</dt>" in unfolded
+        assert block["target"] in unfolded
+        assert block["seal"] in unfolded
+
+
+async def test_peer_at_the_same_height_on_another_branch_does_not_follow_this_chain(tmp_path):
+    authors = Authors()
+    rival = ChainBuilder(authors.genesis)
+    async with live_node(tmp_path / "a", authors.genesis) as node:
+        await authors.mine(node, authors.batch(SUBMITTER, [make_picture(0)]))
+        assert b"No peers are connected" in (await ask(node, "/about"))[1]
+        async with live_node(tmp_path / "rival", authors.genesis) as other:
+            await other.node.submit_block(rival.mine())
+        async with live_node(tmp_path / "rival", authors.genesis, peers=[node]) as other:
+            await node.until(lambda: [peer.height for peer in node.node.peers()] == [1])
+            assert b"0 of 1 peer follows this chain" in (await ask(node, "/about"))[1]
+            await other.node.submit_block(rival.mine())
+            await node.until(lambda: node.height == 2)
+            page = (await ask(node, "/about"))[1].decode()
+            assert "1 of 1 peer follows this chain" in page
+            assert node.node.peers()[0].address not in page
