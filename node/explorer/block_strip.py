@@ -1,6 +1,6 @@
 """Builds the strip of the newest blocks, which the home page and the network page show.
 
-The strip has the first rows of the list of blocks, so empty blocks are folded in the same way. A folded run is split
+The strip has the first page of the list of blocks, so empty blocks are folded in the same way. A folded run is split
 where finality ends, so that each tile is either final or not.
 """
 
@@ -18,7 +18,6 @@ from .block_list import BlockList
 from .image_grid import face_view, is_public_image
 from .revocation_status import ImageStatuses
 
-TILES: Final = 6
 FACES_OF_A_BLOCK: Final = 4
 BATCHES_TRIED_MAX: Final = 8
 IMAGES_TRIED_MAX: Final = 16
@@ -44,7 +43,7 @@ class BlockStrip:
             part for row in self._blocks.rows(snapshot, None)["rows"] for part in _split(row, final_height)
         )
         tiles = []
-        for row in islice(rows, TILES):
+        for row in rows:
             header, oldest = snapshot.header_at(row["height"]).header, row.get("oldest", row["height"])
             faces = _faces(snapshot, objects, header.height) if row.get("images") else iter(())
             tiles.append(
