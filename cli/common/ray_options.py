@@ -39,7 +39,7 @@ def engine_options(
             click.option("--workers", type=click.IntRange(1), help=workers_help),
             click.option(
                 "--ray-address",
-                help="Ray cluster to join, or 'local'. [default: RAY_ADDRESS, or a new local cluster]",
+                help="Ray cluster to join: HOST:PORT on one of its nodes, ray://HOST:PORT from outside, or 'local'. [default: RAY_ADDRESS, or a new local cluster]",
             ),
         )
 

@@ -7,9 +7,10 @@ task to the next. It builds that filter from the data set itself, so real faces 
 
 from __future__ import annotations
 
+import hashlib
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -18,15 +19,18 @@ from typing import Any, ClassVar
 from uuid import UUID, uuid4
 
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.errors import GpuUnavailableError, ProducerError
+from facechain.gan.errors import GpuUnavailableError, ImageStoreError, ProducerError
 from facechain.gan.existing_images.image_folder import FolderReader
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.portrait_options import PortraitOptions
 from facechain.gan.filtering.release_filter import ReleaseFilter
 from facechain.media.errors import REFUSED
+from facechain.media.files.synced import make_folders
+from facechain.media.files.temporary import temporary_file
 from facechain.media.system.resources import usable_cores
 from facechain.media.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
 from facechain.media.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
+from facechain.media.workers.ray_tasks import TASKS_PER_SLOT, RayTasks
 
 from .description import BatchDescription, check_same_faces, open_renderer, open_same_generator
 from .engine import Candidates, LocalEngine, OnDone
@@ -38,8 +42,7 @@ ENCODE_IMAGES = 512
 """Most images that one Ray task encodes."""
 MAX_RETRIES = 3
 """How often Ray repeats a task whose worker died. A task that exhausts the memory would do so every time."""
-TASKS_PER_SLOT = 2
-"""Tasks that are submitted for each core or GPU of a cluster. Those that wait make an autoscaling cluster grow."""
+STORE_PROBE = b"facechain: a Ray worker can write to this store\n"
 GPU_WAIT_SECONDS = 900
 """How long a cluster that was joined may take to start its first worker with a GPU."""
 
@@ -104,14 +107,20 @@ class RayEngine:
         self._workers = workers
         self._may_grow = may_grow
         self._id = uuid4()
+        self._tasks = RayTasks()
+        self._has_warned_of_store = False
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
+        with _store_under_test(self._work.store_url) as marker:
+            yield from self._candidates(blocks, marker)
+
+    def _candidates(self, blocks: range, marker: str | None) -> Iterator[Candidates]:
         import ray
 
         gpus = int(self._work.device == "cuda")
         # Without max_calls=0, Ray would start a new worker for each task that uses a GPU.
-        render = ray.remote(num_cpus=1, num_gpus=gpus, max_calls=0, max_retries=MAX_RETRIES)(_render)
-        tasks = (render.remote(self._id, self._work, block) for block in blocks)
+        render = self._tasks.starter(_render, num_cpus=1, num_gpus=gpus, max_calls=0, max_retries=MAX_RETRIES)
+        tasks = (render(self._id, self._work, block, marker) for block in blocks)
         most = self._tasks_at_once()
         running = list(islice(tasks, most))
         if gpus and not cluster_gpus():
@@ -123,10 +132,22 @@ class RayEngine:
             while block not in finished:
                 (ready,), running = ray.wait(running)
                 running += islice(tasks, max(0, most - len(running)))
-                result = _result_of(ready)
+                result, shares_store = _result_of(self._tasks, ready)
+                if not shares_store:
+                    self._warn_of_store()
                 # Copies are writable, and free their place in Ray's object store.
                 finished[result.block] = deepcopy(result)
             yield finished.pop(block)
+
+    def _warn_of_store(self) -> None:
+        if not self._has_warned_of_store:
+            self._has_warned_of_store = True
+            logging.getLogger(__name__).warning(
+                "warning: a Ray worker does not share the image store %s with this machine, so its copies of the "
+                "images will stay on its own disk. The batch folder is not affected. To keep the copies together, "
+                "pass a shared folder or a bucket to --store",
+                self._work.store_url,
+            )
 
     def _tasks_at_once(self) -> int:
         count_slots = cluster_gpus if self._work.device == "cuda" else cluster_cores
@@ -152,26 +173,60 @@ class RayEngine:
 
         step = min(ENCODE_IMAGES, -(-len(indices) // (self._workers or cluster_cores())))
         starts = range(0, len(indices), step)
-        remote = ray.remote(num_cpus=1, max_retries=MAX_RETRIES)(_encode_part)
+        encode = self._tasks.starter(_encode_part, num_cpus=1, max_retries=MAX_RETRIES)
         pending = {}
         for start in starts:
             part = slice(start, start + step)
-            pending[remote.remote(self._work, indices[part], images[part])] = start
+            pending[encode(self._work, indices[part], images[part])] = start
         encoded: dict[int, EncodedImages] = {}
         while pending:
             (ready, *_), _ = ray.wait(list(pending))
             start = pending.pop(ready)
-            encoded[start] = _result_of(ready)
+            encoded[start] = _result_of(self._tasks, ready)
             on_done(len(encoded[start].files))
         return join_encoded([encoded[start] for start in starts])
 
 
-def _result_of(task: Any) -> Any:
+@contextmanager
+def _store_under_test(url: str | None) -> Iterator[str | None]:
+    """Yield the path of a new file in a local store, by which workers can tell that they share it, or else None."""
+    store = None if url is None else ImageStore(url)
+    if store is None:
+        yield None
+    elif store.folder is not None:
+        make_folders(store.folder)
+        with temporary_file(str(store.folder)) as (marker, _):
+            yield marker
+    else:
+        try:
+            yield None
+        finally:
+            with suppress(ImageStoreError):  # the credentials may allow only writing
+                store.remove([hashlib.sha256(STORE_PROBE).digest()])
+
+
+def _check_store(url: str | None, marker: str | None) -> bool:
+    """Raise `ImageStoreError` if this worker cannot write to the store. Return whether it is the command's store."""
+    if url is None:
+        return True
+    try:
+        store = ImageStore(url)
+        if store.folder is None:
+            store.check()
+            store.put(STORE_PROBE)
+        else:
+            store.remove([store.put(STORE_PROBE + uuid4().bytes)])
+    except ImageStoreError as error:
+        raise ImageStoreError(f"on a Ray worker: {error.message}", advice=error.advice) from error
+    return marker is None or Path(marker).exists()
+
+
+def _result_of(tasks: RayTasks, task: Any) -> Any:
     """Return a Ray task's result, or raise its own error. Ray's wrapper has a whole traceback as its message."""
     import ray
 
     try:
-        return ray.get(task)
+        return tasks.result(task)
     except ray.exceptions.RayTaskError as error:
         raise error.cause from error
     except (
@@ -192,7 +247,8 @@ class _RenderingWorker:
     loaded: ClassVar[dict[UUID, _RenderingWorker]] = {}
     """The instance in this process, under the id of the `RayEngine` that it works for."""
 
-    def __init__(self, work: BatchDescription | RayWork) -> None:
+    def __init__(self, work: BatchDescription | RayWork, marker: str | None) -> None:
+        self.shares_store = _check_store(work.store_url, marker)
         self._engine = LocalEngine(
             work.open_renderer(workers=1), release_filter=work.open_filter(), store=None
         )
@@ -202,10 +258,14 @@ class _RenderingWorker:
         return rendered
 
 
-def _render(engine: UUID, work: BatchDescription | RayWork, block: int) -> Candidates:
+def _render(
+    engine: UUID, work: BatchDescription | RayWork, block: int, marker: str | None
+) -> tuple[Candidates, bool]:
+    """Return the images of a micro-batch, and whether this worker shares the command's image store."""
     if engine not in _RenderingWorker.loaded:
-        _RenderingWorker.loaded = {engine: _RenderingWorker(work)}
-    return _RenderingWorker.loaded[engine].render(block)
+        _RenderingWorker.loaded = {engine: _RenderingWorker(work, marker)}
+    worker = _RenderingWorker.loaded[engine]
+    return worker.render(block), worker.shares_store
 
 
 def _encode_part(work: BatchDescription | RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:

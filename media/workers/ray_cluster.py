@@ -15,8 +15,11 @@ from facechain.consensus.base.steps import Step
 from facechain.media.errors import ConfigError, MissingPackageError
 from facechain.media.system.install_advice import install_advice
 
+from .ray_trial import ConnectionFailure, try_connecting
+
 _OWN_CLUSTER: Final = "local"
 """The address with which Ray starts a new cluster. Given none, it would join one that `ray start` left running."""
+_FROM_OUTSIDE: Final = "use the port of Ray Client, as in --ray-address ray://HOST:10001"
 _log: Final = logging.getLogger(__name__)
 
 
@@ -48,19 +51,14 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         cluster |= {"num_cpus": workers, "include_dashboard": False}
     else:
         _log.warning("joining the Ray cluster at %s%s", address, origin)
+        if (failure := try_connecting(address)) is not None:
+            raise _cannot_connect(failure, address, origin)
     try:
         with _own_sigterm_handler():
             ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
-        reason = str(error).partition("\n")[0] or type(error).__name__
-        if type(error).__name__ == "AuthenticationError":  # older releases of Ray lack the class
-            raise ConfigError(f"Ray authentication failed for {address}{origin}", advice=reason) from error
-        if address == _OWN_CLUSTER:
-            raise ConfigError(f"no Ray cluster answers (started here: {reason})") from error
-        raise ConfigError(
-            f"no Ray cluster answers ({address}{origin}: {reason})",
-            advice=f"check the address, or start a cluster on this machine with --ray-address {_OWN_CLUSTER}",
-        ) from error
+        failure = ConnectionFailure(kind=type(error).__name__, text=str(error))
+        raise _cannot_connect(failure, address, origin) from error
     with redirect_stdout(sys.stderr), _unwinding_on_sigterm():
         try:
             if address == "auto":
@@ -69,6 +67,23 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         finally:
             with _own_sigterm_handler():
                 ray.shutdown()
+
+
+def _cannot_connect(failure: ConnectionFailure, address: str, origin: str) -> ConfigError:
+    reason = failure.text.partition("\n")[0] or failure.kind
+    if failure.kind == "AuthenticationError":  # older releases of Ray lack the class
+        return ConfigError(f"Ray authentication failed for {address}{origin}", advice=reason)
+    if address == _OWN_CLUSTER:
+        return ConfigError(f"no Ray cluster answers (started here: {reason})")
+    if not failure.kind:
+        return ConfigError(
+            f"Ray cannot join the cluster at {address}{origin}, probably because this machine is not one of its nodes",
+            advice=f"run the command on a node of the cluster, or {_FROM_OUTSIDE}",
+        )
+    advice = f"check the address, or start a cluster on this machine with --ray-address {_OWN_CLUSTER}"
+    if "://" not in address:
+        advice += f". From outside the cluster, {_FROM_OUTSIDE}"
+    return ConfigError(f"no Ray cluster answers ({address}{origin}: {reason})", advice=advice)
 
 
 @contextmanager

@@ -13,10 +13,12 @@ import sys
 import tempfile
 from pathlib import Path
 
+from facechain.version import RELEASED
 from support.deadline import wait_until
 from support.namespaces import ONLY_LOOPBACK
 
 ADDRESS = "127.0.0.1:6379"
+CLIENT_ADDRESS = "ray://127.0.0.1:10001"
 SECONDS = 300
 PRODUCE = (sys.executable, "-m", "facechain", "produce", "--generator", "portraits", "--no-submit")
 BATCH = ("--count", "96", "--micro-batch", "4", "--clusters", "2", "--device", "cpu")
@@ -31,7 +33,13 @@ def start_cluster(folder):
         "--num-cpus=1",
         "--object-store-memory=100000000",
     )
-    head = ("--head", "--port=6379", "--include-dashboard=false", f"--temp-dir={folder}/ray")
+    head = (
+        "--head",
+        "--port=6379",
+        "--ray-client-server-port=10001",
+        "--include-dashboard=false",
+        f"--temp-dir={folder}/ray",
+    )
     for role in (head, (f"--address={ADDRESS}",)):
         subprocess.run([*start, "--node-ip-address=127.0.0.1", *role], check=True, stdout=sys.stderr)
 
@@ -87,7 +95,22 @@ def check(folder):
         results[name] = ends_quietly(run(*rounds, *ON_CLUSTER, stop_when=moment), 0)
     code, text = run("--out", "refused", *ON_CLUSTER, RAY_AUTH_TOKEN="")
     results["missing_token_is_named"] = code == 3 and "token" in text and "check the address" not in text
+    code, _ = run("--seed", "ray", "--out", "client", "--engine", "ray", "--ray-address", CLIENT_ADDRESS)
+    results["ray_client_gives_the_local_bytes"] = code == 0 and images("client") == images("local")
+    code, text = run("--out", "newer", *ON_CLUSTER, PYTHONPATH=other_release(folder))
+    results["other_release_is_refused"] = code == 3 and "99.0.0" in text and f"facechain {RELEASED}" in text
+    for socket in Path(folder).glob("ray/session_2*/sockets/*"):
+        socket.unlink()  # as on a machine outside the cluster
+    outside = run("--out", "outside", *ON_CLUSTER)
+    results["outsider_gets_advice"] = ends_quietly(outside, 3) and "ray://" in outside[1]
     return results
+
+
+def other_release(folder):
+    """Return a `PYTHONPATH` with which a command, but not the running cluster, takes itself for release 99.0.0."""
+    Path(folder, "hook").mkdir()
+    Path(folder, "hook", "sitecustomize.py").write_text("import facechain; facechain.__version__ = '99.0.0'")
+    return f"{folder}/hook"
 
 
 def main():

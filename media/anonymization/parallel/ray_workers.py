@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from typing import Any, Final
 
+from facechain.media.workers.ray_cluster import cluster_cores
+from facechain.media.workers.ray_tasks import TASKS_PER_SLOT, OtherReleaseError, RayTasks
 from facechain.media.workers.worker_pool import WorkerDiedError, WorkerStartError
 
 from .worker import PhotographWorker
@@ -12,8 +14,19 @@ from .worker import PhotographWorker
 POLL_SECONDS: Final = 1
 """How often a thread that waits for a Ray task checks whether the run was stopped."""
 
+JOBS_MAX: Final = 4_096
+"""The most jobs in progress, since each takes a thread and the memory of its photograph."""
+
 _loaded: Final[dict[Any, PhotographWorker]] = {}
 """In a worker process of Ray: the loaded models of the current run, under their reference in Ray's object store."""
+
+
+class RefusedWorkerError(WorkerStartError):
+    """Ends the whole run with `refusal`, which by itself would count as the failure of one photograph."""
+
+    def __init__(self, refusal: OtherReleaseError) -> None:
+        super().__init__(refusal.message)
+        self.refusal = refusal
 
 
 class RayWorkers:
@@ -23,8 +36,9 @@ class RayWorkers:
         import ray
 
         self._models = ray.put(models)
+        self._tasks = RayTasks()
         # Ray would retry for ever a photograph that exhausts the memory, so the caller decides.
-        self._task = ray.remote(num_cpus=1, max_retries=0)(_answer)
+        self._start = self._tasks.starter(_answer, num_cpus=1, max_retries=0)
         self._closed = threading.Event()
 
     def answer(self, request: bytes) -> bytes:
@@ -33,16 +47,23 @@ class RayWorkers:
 
         if self._closed.is_set():
             raise WorkerDiedError
-        result = self._task.remote([self._models], request)  # in a list, Ray passes only the reference
+        result = self._start(request, references=[self._models])
         while not ray.wait([result], timeout=POLL_SECONDS)[0]:
             if self._closed.is_set():
                 raise WorkerDiedError
         try:
-            return bytes(ray.get(result))
+            return bytes(self._tasks.result(result))
+        except OtherReleaseError as error:
+            raise RefusedWorkerError(error) from error
         except ray.exceptions.RayTaskError as error:
             raise WorkerStartError(str(error).strip().splitlines()[-1]) from error
         except ray.exceptions.RayError as error:
             raise WorkerDiedError from error
+
+    @staticmethod
+    def jobs_at_once() -> int:
+        """Return how many jobs keep the cluster busy now, and make it grow if it can."""
+        return min(JOBS_MAX, TASKS_PER_SLOT * cluster_cores())
 
     def free_memory(self) -> None:
         """Do nothing, because Ray manages the memory of its workers."""
@@ -52,10 +73,9 @@ class RayWorkers:
         self._closed.set()
 
 
-def _answer(references: list[Any], request: bytes) -> bytes:
+def _answer(request: bytes, models: Any) -> bytes:
     import ray
 
-    (models,) = references
     if models not in _loaded:
         _loaded.clear()
         _loaded[models] = PhotographWorker(ray.get(models), threads=1)

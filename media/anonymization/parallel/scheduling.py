@@ -30,10 +30,10 @@ from facechain.media.pixels.limits import ImageRejected, check_container
 from facechain.media.system.resources import usable_cores, usable_memory_bytes
 from facechain.media.workers.memory_budget import MemoryBudget
 from facechain.media.workers.python_process import can_start
-from facechain.media.workers.ray_cluster import cluster_cores, connected
+from facechain.media.workers.ray_cluster import connected
 from facechain.media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError
 
-from .ray_workers import RayWorkers
+from .ray_workers import JOBS_MAX, RayWorkers, RefusedWorkerError
 from .worker import local_workers, raising_memory_error, read_answer
 
 WORKER_BYTES: Final = 250 * 2**20
@@ -93,7 +93,7 @@ def draw_all(
             stack.enter_context(
                 connected(workers=workers.count or usable_cores(), address=workers.ray_address)
             )
-            pool, count, budget = RayWorkers(models), workers.count or cluster_cores(), sys.maxsize
+            pool, count, budget = RayWorkers(models), workers.count or JOBS_MAX, sys.maxsize
         else:
             budget = int(MEMORY_SHARE * usable_memory_bytes())
             fitting = budget // (WORKER_BYTES + 2 * len(models))
@@ -103,8 +103,12 @@ def draw_all(
         stack.callback(threads.shutdown, cancel_futures=True)
         stack.callback(pool.close)
         draw = partial(_draw_in_worker, make_job, pool, MemoryBudget(budget))
+        follows_cluster = workers.engine == "ray" and workers.count is None
+        ahead = RayWorkers.jobs_at_once if follows_cluster else lambda: 2 * count
         try:
-            yield _as_ready(images, partial(threads.submit, draw), ahead=2 * count)
+            yield _as_ready(images, partial(threads.submit, draw), ahead=ahead)
+        except RefusedWorkerError as error:
+            raise error.refusal from None
         except WorkerStartError as error:
             raise ConfigError(
                 f"a worker process cannot load facechain or the face detector ({error})",
@@ -114,9 +118,9 @@ def draw_all(
 
 
 def _as_ready(
-    images: Sequence[FoundImage], start: Callable[[FoundImage], Future[Drawn]], *, ahead: int
+    images: Sequence[FoundImage], start: Callable[[FoundImage], Future[Drawn]], *, ahead: Callable[[], int]
 ) -> Outcomes:
-    """Start work on the images in order, on at most `ahead` at a time, and yield each outcome when it is ready.
+    """Start work on the images in order, on at most `ahead()` at a time, and yield each outcome when it is ready.
 
     An image waits while another with the same output name is in progress, so that the first always gets the name.
     """
@@ -124,7 +128,8 @@ def _as_ready(
     started: dict[Future[Drawn], int] = {}
     names: set[str] = set()
     while waiting or started:
-        while waiting and len(started) < ahead and (name := _key(images[waiting[0]])) not in names:
+        most = ahead()
+        while waiting and len(started) < most and (name := _key(images[waiting[0]])) not in names:
             names.add(name)
             at = waiting.popleft()
             started[start(images[at])] = at

@@ -12,7 +12,9 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.gan.batch import description
+from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.batch.source import BatchSource
+from facechain.gan.errors import ImageStoreError
 from facechain.gan.existing_images.image_folder import open_image_folder
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import BUILT_IN, file_digest
@@ -158,3 +160,30 @@ def test_a_ray_worker_hands_its_images_to_the_store_together(monkeypatch):
     options = ("--count", "4", "--workers", "1", "--out", "ray")
     assert run([*BATCH, "--generator", "g.onnx", *RAY, *options]) == 0
     assert calls == [4]
+
+
+def test_a_worker_that_cannot_write_to_the_store_generates_nothing(monkeypatch, capsys):
+    def fail(store, _):
+        raise ImageStoreError(f"cannot write to the image store {store.url}")
+
+    monkeypatch.setattr(ImageStore, "put", fail)
+    monkeypatch.setattr(description, "Renderer", None)
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--store", "memory://faces", "--out", "ray"]) != 0
+    assert "on a Ray worker: cannot write to the image store memory://faces" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_only_a_store_that_workers_do_not_share_brings_a_warning(is_shared, monkeypatch, caplog):
+    monkeypatch.setitem(sys.modules, "ray", ray := PretendedRay(CPU=2))
+    get = ray.get
+
+    def on_another_disk(task):
+        for marker in Path("store").glob(".*.tmp"):
+            marker.unlink()
+        return get(task)
+
+    ray.get = get if is_shared else on_another_disk
+    options = ("--count", "4", "--micro-batch", "1", "--store", "store", "--out", "ray")
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, *options]) == 0
+    assert caplog.text.count("does not share the image store") == (0 if is_shared else 1)
+    assert sum(path.is_file() for path in Path("store").rglob("*")) == 4
