@@ -25,6 +25,7 @@ from facechain.media.system.process_setup import (
     open_closed_streams,
     replace_unknown_home,
 )
+from facechain.media.system.signals import obey_sigterm_as_first_process
 
 from .errors import ARGUMENTS, ExitCode, UsageError, advice_of, report
 from .help_pages import IS_BRIEF, use_plain_help
@@ -283,6 +284,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
 
 def main() -> None:
     """Run the command line and exit with its code. This is the `facechain` console script."""
+    obey_sigterm_as_first_process()
     open_closed_streams()
     use_utf8_output()
     limit_blas_threads()

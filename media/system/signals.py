@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -24,6 +25,15 @@ def posix_signal(name: str) -> signal.Signals:
     if not hasattr(signal, name):
         raise UnsupportedSystemError(f"the signal {name}")
     return signal.Signals[name]
+
+
+def obey_sigterm_as_first_process() -> None:
+    """Let SIGTERM end this process even if it is process 1, as in a container.
+
+    Linux drops a signal to that process unless it has a handler. Commands that stop in order install their own later.
+    """
+    if os.getpid() == 1 and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
 
 
 def call_on_signals(numbers: Iterable[signal.Signals], callback: Callable[[], object]) -> None:
