@@ -41,7 +41,7 @@ from facechain.media.files.listed_paths import (
     OWN_REGISTRATION,
     paths_matching,
 )
-from facechain.media.files.temporary import is_temporary
+from facechain.media.files.temporary import is_temporary, remove_leftovers_of_all_hosts
 from facechain.media.system.resources import free_bytes
 
 from .data_set_files import create_folder
@@ -280,6 +280,7 @@ class AuthorsFolder:
         await in_thread(
             self._write_checksums, absent.union(left_out, (file.path for file in attachments.gone))
         )
+        await in_thread(self._remove_leftovers)
         if images.not_written:
             self._warnings.append(
                 "these images were withdrawn or erased. The files were kept because they are your own; "
@@ -295,6 +296,13 @@ class AuthorsFolder:
                 "the file list and the attachments may still mention withdrawn or erased images"
             )
         return attachments
+
+    def _remove_leftovers(self) -> None:
+        """Remove what a stopped fetch on any host left in the listed folders. The user's own folders are not touched."""
+        root = self._folder.resolve()
+        for name in {"", *(file.path.rpartition("/")[0] for file in self._files.lines())}:
+            if (folder := root / name).resolve() == folder:  # a link may lead out of the tree
+                remove_leftovers_of_all_hosts(str(folder))
 
     def _attachments_left_out(self) -> list[str]:
         others = (file.path for file in self._files if not (file.is_image or self.is_chosen(file.path)))

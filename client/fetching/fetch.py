@@ -55,6 +55,7 @@ from facechain.media.errors import FileRejected
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.media.files.temporary import remove_leftovers_of_all_hosts
 from facechain.media.marks.generator_model import (
     common_model,
     model_label,
@@ -386,6 +387,8 @@ async def _fill(
                     await in_thread(describe)
             raise
         texts, kept = await in_thread(describe)
+    for written in (folder, folder / IMAGES):
+        await in_thread(remove_leftovers_of_all_hosts, str(written))
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
     found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
     return _with_outcome(found, authors)

@@ -106,7 +106,7 @@ def remove_abandoned(parent: str) -> None:
 def remove_leftovers_of_all_hosts(parent: str) -> None:
     """Remove the unlocked temporary files in a folder at once, whichever host wrote them.
 
-    This is for erasing data from a folder that only one process uses at a time, such as a node's.
+    This is for a folder that only one process uses at a time, such as a node's, or one that `fetch` has just filled.
     """
     for path, _ in _temporary_files(parent):
         with suppress(OSError):

@@ -109,6 +109,16 @@ def test_folder_arrives_unchanged_and_verifies(capsys):
     said(capsys, "audit", "theirs/masks/1.png", code=1)
 
 
+@pytest.mark.parametrize("options, inside", [(("--publish-folder",), "faces"), ((), "images")])
+def test_a_finished_fetch_removes_what_a_stopped_one_left_on_another_host(capsys, options, inside):
+    write_tree("ours", {"faces/1.png": image(1)})
+    receipt, leftover = output(capsys, *SUBMIT, *options), ".0123456789ab.facechain-0123456789abcdef.tmp"
+    fetch(capsys, receipt)
+    write_tree("theirs", dict.fromkeys((leftover, f"{inside}/{leftover}", f"my work/{leftover}"), b"half"))
+    fetch(capsys, receipt)
+    assert list(Path("theirs").rglob(leftover)) == [Path("theirs/my work", leftover)]
+
+
 def random_files(dice, count):
     folders = ("", "0042/", "0042/deep er/", "images/", "Zoë/人/", "a.zip/", "-x/")
     others = (
