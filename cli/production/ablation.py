@@ -11,8 +11,10 @@ import click
 
 from facechain.cli.common.generator_options import device_option, load_faces, training_holdout_option
 from facechain.cli.common.options import examples, json_option, path_option
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit
 from facechain.cli.common.stop_signals import stop_on_signals
+
+from .produce_progress import announced_steps
 
 
 @click.command(
@@ -88,18 +90,20 @@ def ablation(
     faces = load_faces(data, config.generator.resolution, rules=study.rules_of_study(out))
     where = open_device(device, bf16=config.bf16)
     network = open_network("efficientnet-lite0", device=where.torch_device)
-    trainings = study.run_trainings(
-        config,
-        faces,
-        network,
-        out,
-        options=options,
-        device=where,
-        on_step=lambda text: say(f"training: {text}"),
-        stopping=stop_on_signals,
-    )
-    made = study.generate(out / "as-printed-0" / GENERATOR_FILE, count, where)
-    spaces = study.compare_spaces(made, network, clusters=clusters)
+    with announced_steps() as announce:
+        trainings = study.run_trainings(
+            config,
+            faces,
+            network,
+            out,
+            options=options,
+            device=where,
+            on_step=lambda text: announce(f"training: {text}"),
+            stopping=stop_on_signals,
+        )
+        announce("clustering")
+        made = study.generate(out / "as-printed-0" / GENERATOR_FILE, count, where)
+        spaces = study.compare_spaces(made, network, clusters=clusters)
     facts = {
         "preset": preset,
         "images": images,

@@ -1,4 +1,4 @@
-"""Keeps the progress line of `facechain produce` moving during steps that cannot count their work.
+"""Keeps the progress line of `produce`, `privacy-report` and `ablation` moving during steps that cannot count their work.
 
 Fitting the clusters or the release filter is a few long calls into NumPy. A thread counts the seconds meanwhile.
 """
@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from threading import Event, Lock, Thread
 from typing import Final
 
+from facechain.cli.common.output import say
 from facechain.cli.common.progress import bars
 
 TICK_SECONDS: Final = 1.0
@@ -33,6 +34,19 @@ def moving_bars(title: str | None = None, *, quiet: bool = False) -> Iterator[Re
         finally:
             clock.stopped.set()
             thread.join()
+
+
+@contextmanager
+def announced_steps(suffix: str = "") -> Iterator[Callable[[str], None]]:
+    """Yield a function that prints the name of a step that begins, and shows its seconds until the next one."""
+    with moving_bars() as report:
+
+        def announce(step: str) -> None:
+            report(step, 1, 1)  # takes the bar off the terminal's last line
+            say(step + suffix)
+            report(step, 0, 1)
+
+        yield announce
 
 
 class _Clock:

@@ -5,7 +5,7 @@ import json
 import os
 import sys
 import time
-from contextlib import ExitStack, closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -458,16 +458,21 @@ def _finish(
     from facechain.gan.training.checkpoint_interval import save_checkpoint_interval
 
     announced: tuple[str, ...] = ()
-    with advice.after_failure(), closing(run):
-        _check_evaluation(run, evaluate)
-        if run.group.leads:
-            save_checkpoint_interval(run.folder, advice.checkpoint_images)
-            _announce(run)
-            announced = _warn_of_data(run, faces)
-        result = _run(run, advice.checkpoint_images)
-    if not run.group.leads:
-        return result.finished
-    distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
+    # One handler covers both steps, so that a signal during the last step of training also stops the evaluation.
+    with stop_on_signals() as stopped:
+        with advice.after_failure(), closing(run):
+            _check_evaluation(run, evaluate)
+            if run.group.leads:
+                save_checkpoint_interval(run.folder, advice.checkpoint_images)
+                _announce(run)
+                announced = _warn_of_data(run, faces)
+            result = _run(run, advice.checkpoint_images, stopped)
+        if not run.group.leads:
+            return result.finished
+        distances = _evaluate(run, evaluate, stopped) if evaluate and result.finished else {}
+    if distances is None:
+        say("the generator is trained, but its evaluation was stopped")
+        return False
     person, verdict = run.person_guarantee(), run.verdict()
     content = {
         **_facts(run, result),
@@ -603,10 +608,9 @@ def _warn_of_data(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     return warnings
 
 
-def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
+def _run(run: "TrainingRun", checkpoint_images: int, stopped: "Callable[[], bool]") -> "RunResult":
     prints_lines = run.group.leads and not (sys.stderr and sys.stderr.isatty())
     with (
-        stop_on_signals() as stopped,
         progress_bar(run.config.total_images, "train", quiet=prints_lines or not run.group.leads) as advance,
     ):
         advance(run.trainer.images_seen)
@@ -649,8 +653,15 @@ def _check_evaluation(run: "TrainingRun", count: int) -> None:
         )
 
 
-def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:
+def _evaluate(run: "TrainingRun", count: int, stopped: "Callable[[], bool]") -> dict[str, object] | None:
+    """Evaluate the trained generator. Return None if a signal stops that, which leaves the run as it was."""
     from facechain.gan.metrics.record_run_quality import assess_run
 
-    with progress_bar(None, "evaluate") as advance:
-        return assess_run(run, count=count, on_images=advance)
+    def on_images(amount: int) -> None:
+        if stopped():
+            raise KeyboardInterrupt
+        advance(amount)
+
+    with suppress(KeyboardInterrupt), progress_bar(None, "evaluate") as advance:
+        return assess_run(run, count=count, on_images=on_images)
+    return None

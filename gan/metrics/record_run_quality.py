@@ -52,12 +52,16 @@ def assess_run(
 
     As a baseline, the distance between training faces and held-out faces is measured too. Each of the three
     sets has as many faces as `evaluated_count` allows, whose errors this function raises too. It appends an
-    `evaluation` record to the run's `stage.json`, and returns the figures.
+    `evaluation` record to the run's `stage.json`, and returns the figures. `on_images` is called often, also with
+    0, and may raise an error to stop.
     """
     count = evaluated_count(count, training=run.training_images, held_out=run.heldout_images)
     loaded, _ = open_any_generator(run.folder / run.result_file)
     renderer = open_renderer(loaded, run.trainer.device, seed=EVALUATION_SEED)
-    generated = np.stack([pixels for _, pixels in renderer.render(range(count))])
+    generated = []
+    for _, pixels in renderer.render(range(count)):
+        generated.append(pixels)
+        on_images(0)
     extractor = open_extractor(run.trainer.device.torch_device)
 
     def features(images: Pixels) -> np.ndarray[tuple[int, ...], np.dtype[np.float64]]:
@@ -66,7 +70,7 @@ def assess_run(
     unseen = features(evenly_spaced(run.held_out.images, count))
     real = features(evenly_spaced(run.training.images, count))
     facts: dict[str, object] = {
-        METRIC: round(frechet_distance(features(generated), unseen), 2),
+        METRIC: round(frechet_distance(features(np.stack(generated)), unseen), 2),
         f"{METRIC}_training_faces": round(frechet_distance(real, unseen), 2),
         "evaluated_images": count,
         "reference": "held-out identities",

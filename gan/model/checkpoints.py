@@ -256,9 +256,23 @@ def copy_to_resume(run: Path, state: Path, target: Path) -> None:
 def drop_old_states(run: Path) -> None:
     """Delete all but the newest `KEPT_STATES` training states. The generator files, which are small, all stay."""
     for old in sorted((run / CHECKPOINTS).glob(f"*/{STATE_FILE}"))[:-KEPT_STATES]:
-        old.unlink()
-        with suppress(OSError):  # it usually has a generator file too
-            old.parent.rmdir()
+        _drop_state(old)
+
+
+def drop_early_states(run: Path) -> None:
+    """Delete the training states that have no generator, such as that of a private run's first report.
+
+    The newest state always stays, because starting again would spend a private run's budget twice.
+    """
+    for state in sorted((run / CHECKPOINTS).glob(f"*/{STATE_FILE}"))[:-1]:
+        if not state.with_name(GENERATOR_FILE).exists():
+            _drop_state(state)
+
+
+def _drop_state(state: Path) -> None:
+    state.unlink()
+    with suppress(OSError):  # the folder usually has a generator file too
+        state.parent.rmdir()
 
 
 def state_tensors(state: Mapping[str, object], name: str) -> dict[str, Tensor]:

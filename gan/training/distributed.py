@@ -80,6 +80,14 @@ class ProcessGroup:
         dist.broadcast_object_list(values, src=0)
         return values[0]
 
+    def differing(self, value: str) -> list[int]:
+        """Return in every process the ranks of those whose `value` is not that of the first process."""
+        if self.size == 1:
+            return []
+        values: list[str | None] = [None] * self.size
+        dist.all_gather_object(values, value)
+        return [rank for rank, other in enumerate(values) if other != values[0]]
+
     def wait(self) -> None:
         """Block until every process has reached this call."""
         if self.size > 1:

@@ -56,6 +56,7 @@ from facechain.gan.model.checkpoints import (
     NAME_DIGITS,
     STATE_FILE,
     checkpoint_folder,
+    drop_early_states,
     drop_old_states,
     load_state,
     save_generator,
@@ -192,6 +193,7 @@ class TrainingRun:
         """
         self.holdout_share = holdout_share
         self.training, self.held_out = split_by_identity(self._faces, holdout_share=holdout_share)
+        self._check_same_data_everywhere()
         self.training_images = len(self.training)
         self.heldout_images = len(self.held_out)
         self.trainer = self._make_trainer(config, device, compiled=compiled)
@@ -225,6 +227,15 @@ class TrainingRun:
             if config.privacy.active
             else config.people
         )
+
+    def _check_same_data_everywhere(self) -> None:
+        """Raise `ConfigError` if the processes that train together have different faces. The hashes are not kept."""
+        if ranks := self.group.differing(self._training_digest()):
+            raise ConfigError(
+                "the processes that train together have different data: the images, their people or the held-out "
+                f"share differ between rank 0 and rank {', '.join(map(str, ranks))}",
+                advice="give every host the same copy of the data set, and the same options",
+            )
 
     def privacy_facts(self) -> dict[str, object]:
         """Return the run's differential privacy guarantee so far, as its training record states it."""
@@ -332,8 +343,11 @@ class TrainingRun:
 
     def _private_data(self) -> str:
         """Commit to who is in each training image, which the data set's digest does not cover."""
+        return SecretFolder.of(self.folder).commit(self._training_digest()).hex()
+
+    def _training_digest(self) -> str:
         listed = json.dumps([self._faces.digest, list(self.training.names), list(self.training.identities)])
-        return SecretFolder.of(self.folder).commit(hashlib.sha256(listed.encode()).hexdigest()).hex()
+        return hashlib.sha256(listed.encode()).hexdigest()
 
     def _dataset_facts(self) -> dict[str, object]:
         return {
@@ -417,6 +431,7 @@ class TrainingRun:
         save_generator(folder / GENERATOR_FILE, average, self.config, images_seen=seen, ancestor=ancestor)
         if not (folder / STATE_FILE).exists():
             self._save_state()
+        drop_early_states(self.folder)
         drop_old_states(self.folder)
         samples = self._samples()
         grid = sample_grid(samples, columns=SAMPLE_COLUMNS)

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.gan.metrics import record_run_quality
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.training import loop, train_generator
 from facechain.gan.training.run_lock import lock_run_folder
@@ -73,6 +74,27 @@ def test_one_command_starts_continues_and_then_leaves_the_result_alone(train, mo
     assert "other privacy settings" in train(f"--auto-resume {PRIVATE}", 5)
 
 
+@pytest.mark.parametrize("moment", ["last step", "evaluation"])
+def test_a_signal_stops_the_evaluation_and_the_restart_does_it(train, monkeypatch, moment):
+    def warn():
+        signal.raise_signal(signal.SIGUSR1)
+
+    extract = record_run_quality.extract_features
+    with monkeypatch.context() as patch:
+        if moment == "last step":
+            before_step(patch, 3, warn)
+        else:
+            patch.setattr(
+                record_run_quality,
+                "extract_features",
+                lambda *given, **named: warn() or extract(*given, **named),
+            )
+        assert "its evaluation was stopped" in train("--auto-resume --evaluate 2", 130)
+    assert b'"evaluation"' not in contents("stage.json")[0]
+    train("--auto-resume --evaluate 2")
+    assert b'"evaluation"' in contents("stage.json")[0]
+
+
 def test_a_generator_without_a_training_state_is_not_overwritten(train):
     train("")
     newest_state(Path("run")).unlink()
@@ -119,6 +141,19 @@ def test_a_private_run_continues_with_its_key_and_only_with_its_own_settings_and
     assert contents("secret/dataset.salt") == secrets[1:]
     train(f"--auto-resume {PRIVATE}")
     assert not Path("run/secret/noise.key").exists()
+
+
+@pytest.mark.usefixtures("killed_private_run")
+def test_the_early_state_of_a_private_run_stays_until_a_later_one_is_saved(train, monkeypatch):
+    early = newest_state(Path("run"))
+    with monkeypatch.context() as patch, pytest.raises(Killed):
+        patch.setattr(train_generator, "save_state", kill)
+        train(f"--auto-resume {PRIVATE}")
+    assert newest_state(Path("run")) == early
+    train(f"--auto-resume {PRIVATE}")
+    assert [(folder / "generator.safetensors").exists() for folder in Path("run/checkpoints").iterdir()] == [
+        True
+    ]
 
 
 @pytest.mark.usefixtures("killed_private_run")

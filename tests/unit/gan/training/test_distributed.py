@@ -6,6 +6,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -40,7 +41,7 @@ def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
 
 
 @contextmanager
-def two_processes(*words: str) -> Iterator[list[subprocess.Popen[bytes]]]:
+def two_processes(*words: str, folders=(None, None)) -> Iterator[list[subprocess.Popen[bytes]]]:
     """Start two processes with the variables that torchrun sets, as a scheduler does."""
     (port,) = free_ports(1)
     group = {"WORLD_SIZE": "2", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(port)}
@@ -50,7 +51,12 @@ def two_processes(*words: str) -> Iterator[list[subprocess.Popen[bytes]]]:
             variables = os.environ | group | {"RANK": rank, "LOCAL_RANK": rank}
             processes.append(
                 stack.enter_context(
-                    subprocess.Popen([warm_facechain(), *words], env=variables, stdout=subprocess.PIPE)
+                    subprocess.Popen(
+                        [warm_facechain(), *words],
+                        env=variables,
+                        stdout=subprocess.PIPE,
+                        cwd=folders[int(rank)],
+                    )
                 )
             )
             stack.callback(processes[-1].kill)
@@ -152,3 +158,29 @@ def test_processes_that_get_sigterm_again_and_again_write_their_checkpoint(tmp_p
         wait_until(have_ended, seconds=30, what="the end of both processes")
     assert newest_state(out) is not None
     assert (out / "generator.safetensors").exists()
+
+
+@pytest.mark.parametrize("difference", ["images", "people"])
+def test_processes_with_different_data_refuse_to_start(difference, tmp_path, capfd):
+    faces, hosts = made_faces(people=16, per_person=2), (tmp_path / "a", tmp_path / "b")
+    other = made_faces(people=16, per_person=2, seed=1)
+    if difference == "people":
+        other = replace(faces, identities=faces.identities[1:] + faces.identities[:1])
+    for host, own in zip(hosts, (faces, other), strict=True):
+        host.mkdir()
+        write_zip(own, host / "faces.zip")
+    words = (
+        "train",
+        "--data",
+        "faces.zip",
+        "--preset",
+        "tiny",
+        "--device",
+        "cpu",
+        "--out",
+        str(tmp_path / "run"),
+    )
+    with two_processes(*words, folders=hosts) as processes:
+        assert [process.wait(DEADLINE_SECONDS) for process in processes] == [3, 3]
+    assert "have different data" in capfd.readouterr().err
+    assert not list((tmp_path / "run").glob("*.json"))
