@@ -128,7 +128,7 @@ async def likely_mistakes(
         *_unreliable_filter(folder),
         *await _name_mistakes(client, outbox, draft),
     ]
-    private = await _private_images(client, outbox, folder, draft)
+    private = [] if request.has_new_images else await _private_images(client, outbox, folder, draft)
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
     if not (needs_all_checks or disclosures or private):
         return []
@@ -212,6 +212,7 @@ def _shows_as_much(earlier: Draft, draft: Draft) -> bool:
     return (
         earlier.publication.openness >= draft.publication.openness
         and earlier.with_objects >= draft.with_objects
+        and draft.seed in {None, earlier.seed}
     )
 
 

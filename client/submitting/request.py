@@ -41,6 +41,8 @@ class SubmitRequest:
     """The data directory, of whose secrets a published folder must have no copy."""
     node_options: Sequence[str] = ()
     """The arguments that a suggested command needs to use the same node and keys."""
+    has_new_images: bool = False
+    """Whether a running producer has just generated the images, so that no earlier batch need be searched for them."""
 
     @property
     def is_private(self) -> bool:

@@ -105,7 +105,7 @@ class UnattendedSubmitter:
                     begun, wait=request.wait, folder=folder, upload=request.upload
                 )
             else:
-                receipt = await submitter.send(replace(request, images=folder))
+                receipt = await submitter.send(replace(request, images=folder, has_new_images=True))
         except ModelWithdrawnError as error:
             error.advice = Plan(
                 advice_of(error), f"before you start the producer with another model, move {path} elsewhere"

@@ -34,7 +34,7 @@ from facechain.gan.recognition.face_reader import sample_images
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
-from facechain.media.dataset.local_names import LocalName, local_names
+from facechain.media.dataset.local_names import NEUTRAL_NAME, LocalName, local_names
 from facechain.media.marks.generator_model import Model
 from facechain.media.system.command_lines import join_words
 
@@ -114,7 +114,7 @@ class BatchSource:
             return None
         run = run_folder(self.generator.path)
         if not any(run.glob("checkpoints/*/train_state.pt")):
-            return f"edit the name in {run / STAGE_FILE}"
+            return f'change it to "{NEUTRAL_NAME}" in {run / STAGE_FILE}'
         words = [
             "facechain",
             "train",

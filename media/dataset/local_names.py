@@ -86,8 +86,10 @@ def local_names(stages: Sequence[NamedStage], *, is_model_chosen: bool) -> list[
 
 
 def _is_named_after_data(stage: NamedStage) -> bool:
+    if stage.stage_type is not StageType.DATASET or stage.name == NEUTRAL_NAME:
+        return False
     details = dict(stage.details)
-    return stage.stage_type is StageType.DATASET and details.keys() >= _OF_A_RUN and NAME_KIND not in details
+    return details.keys() >= _OF_A_RUN and NAME_KIND not in details
 
 
 def _is_named_after_file(stage: NamedStage) -> bool:

@@ -8,7 +8,6 @@ in place.
 from __future__ import annotations
 
 import logging
-import posixpath
 import secrets
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -188,23 +187,23 @@ class _MarkedFolder(ResultFolder):
         data, target = image.read(), self.path / image.output_name
         if is_sheet(data, lambda: data):
             raise MarkError(f"it is {SHEET}", advice="move it out of the folder")
-        if origin.real_faces:
-            self._record_real_faces(posixpath.dirname(image.output_name))
-        notes = None if self.has(image.output_name) else self._mark(image, data)
+        notes = None if self.has(image.output_name) else self._mark(image, data, origin)
         if notes is None:
             self.read_existing(image, lambda marked: self._is_copy(marked, data))
+            self._record_origin(image, origin)
         return MarkedFile(
             source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
         )
 
-    def _record_real_faces(self, folder: str) -> None:
-        """Say in a subfolder that it has real faces. This comes before their copies, so that no crash leaves it out."""
-        if not self.has(name := posixpath.join(folder, ORIGIN_FILE)):
-            with self.locked(), suppress(FileExistsError, NotADirectoryError):  # `create` reports those
-                make_folders(self.path / folder)
-                write_file(self.path / name, ORIGIN_RECORD)
+    def _record_origin(self, image: FoundImage, origin: FileOrigin) -> None:
+        """If the image shows a real face, say so in the folder of its copy."""
+        record = (self.path / image.output_name).with_name(ORIGIN_FILE)
+        if origin.real_faces and not record.exists():
+            with suppress(FileExistsError, NotADirectoryError):  # `create` reports those
+                make_folders(record.parent)
+                write_file(record, ORIGIN_RECORD)
 
-    def _mark(self, image: FoundImage, data: bytes) -> tuple[str, ...] | None:
+    def _mark(self, image: FoundImage, data: bytes, origin: FileOrigin) -> tuple[str, ...] | None:
         """Mark an image, write its output file, and return notes on what the copy could not preserve.
 
         Return None if another process wrote a file of that name meanwhile.
@@ -217,6 +216,8 @@ class _MarkedFolder(ResultFolder):
         seed, number = self._numbers.pop(name, (None, 0))
         marked = self._marker.mark(data, None if seed is None else watermark_code(seed, number), seed=seed)
         with self.locked():
+            if not self.has(name):  # the record comes first, so that no crash leaves a copy without it
+                self._record_origin(image, origin)
             return marked.notes if self.create(image, marked.data) else None
 
     def _is_copy(self, marked: bytes, data: bytes) -> bool:

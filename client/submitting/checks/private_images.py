@@ -6,15 +6,18 @@ the records of private and encrypted batches are opened. Whether a match has bee
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.publication import publication_of
+from facechain.consensus.statement import seed_commitment
+from facechain.consensus.withhold_or_erase_requests import Publication
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -63,11 +66,26 @@ def _submitted_as_private(outbox: Outbox, folder: BatchFolder) -> list[PrivateIm
 
 
 async def _published_with(client: NodeApi, pixel_hash: bytes, draft: Draft) -> set[bytes]:
-    """Return the pixel hashes of a statement that makes this image as public as the draft would, if there is one."""
+    """Return this image and those registered with it, as far as they are already as public as the draft would make them."""
     for claim in await client.registrations(pixel_hash):
         if claim.batch is None or claim.is_retracted:
             continue
         header = (await client.statement(claim.batch)).content.get("batch") or {}
-        if (await publication_of(client, header)).openness >= draft.publication.openness:
-            return set((await registered_records(client, claim.batch)).pixel_hashes())
+        if (await publication_of(client, header)).openness < draft.publication.openness:
+            continue
+        if _reveals_another_seed(draft, header):
+            continue
+        records, missing = await registered_records(client, claim.batch), frozenset[bytes]()
+        if draft.with_objects and draft.publication is Publication.PUBLISHED:
+            missing = await client.missing_objects(list(records.file_hashes())) or missing
+        public = {record.pixel_hash for record in records if record.file_hash not in missing}
+        if pixel_hash in public:
+            return public
     return set()
+
+
+def _reveals_another_seed(draft: Draft, header: Mapping[str, Any]) -> bool:
+    """Return whether the draft has a generator's seed that the registered batch `header` has not published."""
+    if draft.seed is None or not draft.micro_batch:
+        return False
+    return header.get("seed_commitment") != seed_commitment(draft.seed).hex()

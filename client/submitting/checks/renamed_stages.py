@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import NotFoundError
 from facechain.client.base.responses import Fields
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.dataset.local_names import NAME_KIND
@@ -34,13 +35,17 @@ class EarlierStage:
     name: str
     is_renamed: bool
     """False for a model that keeps its name, but needs a new stage because its data has one."""
+    is_withdrawn: bool
 
     @property
     def warning(self) -> str:
-        return (
+        registered = (
             f'this key has already registered {STAGE_NAMES[self.stage_type.label]} as "{self.name}" (stage '
-            f"{self.id.hex()}). That name stays public, and a withdrawal must name both that stage and the new one"
+            f"{self.id.hex()})"
         )
+        if self.is_withdrawn:
+            return f"{registered}, and that stage is withdrawn. The withdrawal would not cover the new name"
+        return f"{registered}. That name stays public, and a withdrawal must name both that stage and the new one"
 
 
 async def earlier_stages(
@@ -55,20 +60,26 @@ async def earlier_stages(
         if stage.label in known or stage.stage_type.label not in STAGE_NAMES or stage.artifact == ZERO_HASH:
             continue
         inputs = [known[label].hex() if label in known else label for label in stage.inputs]
-        async for statement, earlier in _with_same_artifact(client, author, stage):
+        async for entry, earlier in _with_same_artifact(client, author, stage):
             name, kind = earlier.text("name"), (earlier.content.get("details") or {}).get(NAME_KIND)
             is_renamed = (name, kind) != (stage.name, dict(stage.details).get(NAME_KIND))
             if is_renamed or inputs != earlier.content.get("inputs"):
                 found.append(
-                    EarlierStage(id=statement, stage_type=stage.stage_type, name=name, is_renamed=is_renamed)
+                    EarlierStage(
+                        id=entry.hash("id"),
+                        stage_type=stage.stage_type,
+                        name=name,
+                        is_renamed=is_renamed,
+                        is_withdrawn=entry.optional_text("result") == Result.WITHDRAWN.value,
+                    )
                 )
     return found
 
 
 async def _with_same_artifact(
     client: NodeApi, author: bytes, stage: StageDraft
-) -> AsyncIterator[tuple[bytes, Fields]]:
-    """Yield the id and the content of each stage by `author` with the type and the hash of `stage`."""
+) -> AsyncIterator[tuple[Fields, Fields]]:
+    """Yield the list entry and the content of each stage by `author` with the type and the hash of `stage`."""
     query = {"step": stage.stage_type.label, "author": author.hex(), "limit": str(PAGE_STAGES)}
     before: int | None = None
     with suppress(NotFoundError):  # the earliest releases have no such route
@@ -78,7 +89,7 @@ async def _with_same_artifact(
             for item in page.objects("stages"):
                 content = Fields.of("stage", item.content.get("stage") or {})
                 if content.content.get("artifact") == stage.artifact.hex():
-                    yield item.hash("id"), content
+                    yield item, content
             following = page.optional_number("next_before")
             if following is None or (before is not None and following >= before):
                 return

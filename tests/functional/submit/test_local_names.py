@@ -158,6 +158,13 @@ def test_an_older_run_keeps_its_name_with_a_notice_whose_command_replaces_it(run
     assert data_stage("renamed")["name"] == "NAME"
 
 
+def test_the_advice_for_an_older_generator_without_its_run_ends_the_notice(runs, typed):
+    shutil.rmtree("old/checkpoints")
+    assert f'change it to "{NEUTRAL_NAME}"' in words(typed(*produce("old", "--no-submit")))
+    Path("old/stage.json").write_text(Path("old/stage.json").read_text().replace(FOLDER, NEUTRAL_NAME))
+    assert NOTICE not in words(typed(*produce("old", "--no-submit", out="second")))
+
+
 @pytest.mark.parametrize("generator", ["old", "ward 7.onnx"])
 def test_a_private_batch_asks_about_a_local_name_until_it_is_on_the_chain(generator, runs, typed):
     write_generator(Path("ward 7.onnx"))
@@ -194,7 +201,9 @@ def test_a_new_name_does_not_get_past_a_withdrawal(label, runs, typed, image_nod
     text = words(typed(*produce("run", *SIGNED, out="second"), code=5))
     assert "new images would be withdrawn too" in text
     typed(*shlex.split(re.search(r"run `facechain (outbox drop.*?)`", text)[1]), answer="y")
-    assert "PUBLISHED" in typed(*produce("run", *SIGNED, out="second"))
+    text = words(typed(*produce("run", *SIGNED, out="second")))
+    assert "PUBLISHED" in text
+    assert ("that stage is withdrawn" in text) == (label == "dataset")
 
 
 @pytest.mark.parametrize(

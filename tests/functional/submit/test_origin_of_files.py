@@ -156,6 +156,13 @@ def test_only_the_copies_of_real_faces_get_a_record_and_it_names_nothing(typed, 
     assert "warning" not in typed(*COMMANDS["submit"]("marked/fake"))
 
 
+def test_a_real_face_that_could_not_be_marked_leaves_no_record(typed, capsys):
+    output(capsys, "certificate", "new", "Example Lab")
+    write_tree("marked", {"a-1.png": image(2)})
+    assert run(list(COMMANDS["mark"](str(crops())))) != 0
+    assert list(read_tree("marked")) == ["a-1.png"]
+
+
 def test_an_honest_batch_beside_crops_gets_no_alarm(typed, capsys):
     crops()
     write_tree("ours/fake", {"1.png": image(2)})

@@ -51,6 +51,8 @@ def test_a_produced_batch_keeps_its_seed_and_the_printed_command_keeps_it_privat
     text = typed(*submit("batch"), code=5)
     assert "along with its seed" in " ".join(text.split())
     assert is_asked(typed(*submit("batch/images"), code=5))
+    typed(*submit("batch/images"), answer="y")
+    assert is_asked(typed(*submit("batch"), code=5))  # the seed is still private
     command = shlex.split(re.search(r"run\s+`facechain (.*)`", text)[1])
     assert output(capsys, *command)["publication"] == "private"
 
@@ -72,6 +74,13 @@ def test_only_what_is_not_public_yet_is_asked_about(typed):
     assert is_asked(typed(*submit("ours/a/1.png"), answer="y"))
     assert "warning" not in typed(*submit(str(write_tree("new", {"1.png": image(1), "7.png": image(7)}))))
     assert "ours/a/2.png" in typed(*submit("ours/a", "--unpublished"), code=5)
+
+
+def test_a_registration_without_files_does_not_make_the_files_public(typed):
+    typed(*submit(str(write_tree("ours", FACES)), "--private"))
+    typed(*submit("ours/a", "--no-objects"), answer="y")
+    assert "[y/N]" not in typed(*submit("ours/a/1.png", "--no-objects"))
+    assert is_asked(typed(*submit("ours/a/2.png"), code=5))
 
 
 def test_staying_private_is_not_asked_about(typed):
