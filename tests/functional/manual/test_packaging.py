@@ -149,6 +149,7 @@ def test_sdist_builds_the_same_wheel(wheel: Path, tmp_path: Path) -> None:
     sdist = build("--sdist", source=ROOT, into=tmp_path / "sdist")
     unpack_tar(sdist, tmp_path / "unpacked")
     (source,) = (tmp_path / "unpacked").iterdir()
+    assert (source / "SECURITY.md").is_file()
     rebuilt = build("--wheel", source=source, into=tmp_path / "rebuilt")
     assert contents(rebuilt) == contents(wheel)
 
