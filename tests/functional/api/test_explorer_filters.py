@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.image_records import NO_CLUSTER, Record, Records
 from facechain.consensus.payloads import Retract
 from facechain.consensus.statement import group_id
@@ -21,9 +21,10 @@ from facechain.node.explorer import folder_index, set_indexes
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from support.api import TOKEN, bearer, serve, write_objects
-from support.chain import SUBMITTER, make_batch, make_stage
+from support.chain import ADMIN, SUBMITTER, make_batch, make_stage
 from support.folder_trees import list_of
 from support.pictures import make_picture
+from support.statements import revoke
 
 PATHS = ["0.png", "cats/0.png", "cats/young/1.png", "cats-2/0.png", "dogs/0.png", "zoe <b>/0.png"]
 PICTURES = [make_picture(number) for number in range(len(PATHS))]
@@ -158,7 +159,7 @@ async def test_only_listed_columns_are_filters_and_their_names_cannot_collide(tm
         assert "does not offer one of these filters" in await pets.page(**{"label.person": "Ann"})
 
 
-@pytest.mark.parametrize("removal", ["withdrawn", "erased", "hidden", "hidden batch"])
+@pytest.mark.parametrize("removal", ["withdrawn", "erased", "disputed", "hidden", "hidden batch"])
 async def test_withheld_image_is_not_matched_or_counted_from_a_warm_index(tmp_path, removal):
     async with published_set(tmp_path) as pets:
         by_folder, by_label = {"folder": "zoe <b>"}, {"label.page": "<only zoe>"}
@@ -168,13 +169,20 @@ async def test_withheld_image_is_not_matched_or_counted_from_a_warm_index(tmp_pa
             await pets.put(Retract(target=pets.parts[1].id, record=2, reason=""))
         elif removal == "erased":
             await pets.put(Erasure(batch=pets.parts[1].id, record=2).payload())
+        elif removal == "disputed":
+            await pets.served.node.put(ADMIN, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1))
+            await pets.served.node.seal(2)
+            assert "thumbnail/" not in await pets.served.page("/network") + await pets.served.page("/block/1")
         elif removal == "hidden":
             hide(pets.hidden, PICTURES[5].file_hash)
         else:
             for part in pets.parts:
                 hide_statement(pets.hidden, part.id)
         assert await pets.matches(**by_folder) == await pets.matches(**by_label) == []
-        assert "zoe" not in (await pets.page()).replace("<a>zoe</a>", "")
+        page = await pets.page()
+        if removal == "disputed":  # the node still serves the file list and the README
+            page = page.partition('id="images"')[2].partition('id="files"')[0]
+        assert "zoe" not in page.replace("<a>zoe</a>", "")
         assert "zoe" not in await pets.image_page(5)
         if removal in {"withdrawn", "hidden"}:
             assert (await pets.choices())["label.smile"] == ["true (3)", "false (1)"]
