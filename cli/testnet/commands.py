@@ -15,9 +15,8 @@ import click
 
 from facechain.cli.common.options import LongNameOption, examples, file_option, folder_option, json_option
 from facechain.cli.common.output import columns, emit, say, say_warning
-from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError, UsageError
+from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.processes import ProcessId
 from facechain.node.settings.data_dir import default_data_dir
@@ -325,6 +324,10 @@ def heal(*, root: Path) -> None:
 def kill(*, names: Sequence[str], root: Path) -> None:
     """Kill nodes with SIGKILL, to simulate a crash. `testnet restart` starts them again."""
     network = _open_with_nodes(root, names)
+    try:
+        network.check_hosts()
+    except CheckFailedError as error:  # killing a process does not touch the namespaces
+        say_warning(str(error))
     for name in names:
         network.kill(name)
         say(f"{name} was killed")
@@ -364,10 +367,7 @@ def status(*, root: Path, as_json: bool) -> None:
     network = TrialNetwork.open(root)
     views = _show(network, as_json=as_json)
     silent = [view for view in views if view.status is None]
-    try:
-        network.check_hosts()
-    except RefusedError as error:
-        raise CheckFailedError(error.without_advice(), advice=advice_of(error)) from error
+    network.check_hosts()
     restart = Command(f"facechain testnet restart --dir {shlex.quote(str(root))}")
     for name, log in network.missing_clients().items():
         effect = "no block becomes final" if name == WITNESS else "no new faces arrive"

@@ -148,7 +148,7 @@ class TrialNetwork:
         return tuple(missing)
 
     def check_hosts(self) -> None:
-        """Raise RefusedError if the network had namespaces, and they are gone or now belong to another network."""
+        """Raise CheckFailedError if the network had namespaces, and they are gone or now belong to another network."""
         self._site.check()
 
     def _start_witness(self) -> None:
@@ -348,7 +348,6 @@ class TrialNetwork:
 
     def kill(self, name: str) -> None:
         """Kill a node with SIGKILL, to simulate a crash. Its addresses stay recorded for a restart."""
-        self.check_hosts()
         self._end([name], posix_signal("SIGKILL"), KILL_SECONDS)
 
     def restart(self, names: Sequence[str]) -> tuple[str, ...]:

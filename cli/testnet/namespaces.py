@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.cli.common.output import say
-from facechain.cli.errors import CommandError, RefusedError
+from facechain.cli.errors import CheckFailedError, CommandError
 from facechain.consensus.base.steps import Command, Step
 
 from .process import uninterrupted
@@ -45,11 +45,11 @@ class Namespaces:
         return bool(owner) and os.path.realpath(str(owner)) == os.path.realpath(self._root)
 
     def check(self) -> None:
-        """Raise RefusedError unless the network's own namespaces all exist."""
+        """Raise CheckFailedError unless the network's own namespaces all exist."""
         needed = {self._host(name).namespace for name in self._names}
         if not self._is_own() or not needed.issubset(self._lan.namespaces()):
             folder = f"--dir {shlex.quote(str(self._root))}"
-            raise RefusedError(
+            raise CheckFailedError(
                 f"the namespaces of the test network in {self._root} are gone, as happens at a reboot",
                 advice=Step(
                     "remove the network with ",

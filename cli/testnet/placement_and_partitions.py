@@ -31,7 +31,7 @@ class NodeEnvironment(Protocol):
     """The interface for the place where a test network's nodes run: on loopback addresses, or in network namespaces."""
 
     def check(self) -> None:
-        """Raise RefusedError if the place that was created for the network is gone, as after a reboot."""
+        """Raise CheckFailedError if the place that was created for the network is gone, as after a reboot."""
         ...
 
     def places(self, name: str) -> tuple[str, str | None]:

@@ -161,10 +161,13 @@ def test_an_old_network_leaves_the_namespaces_of_a_new_one_alone(root: Path, tmp
         Lan(number=number_of(old)).remove()  # as a reboot does
     new = TrialNetwork.found(root, count=2, mines=False, namespaces=True)
     replace(NetworkRecord.load(old), lan=number_of(root)).save()
-    for command in (["restart"], ["heal"], ["partition", "node-1"], ["kill", "node-1"], ["status"]):
+    for command in (["restart"], ["heal"], ["partition", "node-1"], ["status"]):
         done = run_testnet(*command, root=old)
-        assert done.returncode == (2 if command == ["status"] else 5)
+        assert done.returncode == 2
         assert re.search("are gone.*testnet down.*testnet up", error_line(done))
+    killed = run_testnet("kill", "node-1", root=old)
+    assert killed.returncode == 0
+    assert "are gone" in " ".join(killed.stderr.split())
     assert run_testnet("down", root=old).returncode == 0
     assert not old.exists()
     new.check_hosts()
