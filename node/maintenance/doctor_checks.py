@@ -190,9 +190,11 @@ def examine_peers(
     needs no peers. Any other node that `mines_alone` had some. The advised commands name `data_dir`.
     """
     if is_single_server and not connected:
+        yield from examine_named_peers(named)
         yield good("peers", "none, and this node mines the blocks itself")
         return
     if mines_alone and not connected and not bans and all(peer.get("itself") for peer in named):
+        yield from examine_named_peers(named)
         yield warning(
             "peers",
             "none, although another node was connected in the last two weeks",

@@ -35,9 +35,8 @@ def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> I
     """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
     growth = list(examine_growth(status, data_dir))
     yield from growth
-    if not growth and (
-        height := status.get("reported_height")
-    ):  # an unverified claim is no reason for a warning
+    # A stale tip's reason already has the claim. It is unverified, so by itself it is no reason for a warning.
+    if (height := status.get("reported_height")) and all(finding.name != "chain" for finding in growth):
         yield good("chain", f"a peer reports height {height}, but its blocks have not arrived yet")
     sets = status.get("data_sets") or {}
     yield from examine_sets(sets, data_dir)

@@ -128,6 +128,10 @@ class PeerAdmission:
         ban = None if key is None else self.bans.find("", key, self._clock_ms())
         return ban is None or (not ban.by_operator and self.book.is_manual(endpoint))
 
+    def is_banned_by_operator(self, node_key: bytes) -> bool:
+        ban = self.bans.find("", node_key, self._clock_ms())
+        return ban is not None and ban.by_operator
+
     def refusal(self, connection: PeerConnection, dialed: Endpoint | None) -> Refusal | None:
         """Return why the allow list, deny list or a ban rejects an authenticated peer, or None if it is admitted."""
         return self.refusal_of(connection.remote[0], connection.peer.node_key, dialed)

@@ -236,13 +236,18 @@ class Dialer:
         if dial.kind is DialKind.FEELER:
             return replace(self._local, avoids=self._hub.is_connected_to)
         if dial.kind is DialKind.MANUAL:
-            return replace(self._local, avoids=partial(self._is_connected_at, dial.endpoint))
+            return replace(self._local, avoids=partial(self._is_unwanted_at, dial.endpoint))
         return self._local
 
-    def _is_connected_at(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> bool:
-        """Return whether the node with this key is connected, and counts as the one at this address."""
+    def _is_unwanted_at(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> bool:
+        """Return whether a dial to a configured peer should end as soon as it has found this key.
+
+        It should if the node is banned or already connected. Only a connection that relays nothing but blocks is
+        replaced, because a configured peer should get statements too.
+        """
         links = (link for link in self._hub.links.values() if link.node_key == node_key)
-        return any(self._door.is_at(link, endpoint) for link in links)
+        is_connected = any(not link.blocks_only or self._door.is_at(link, endpoint) for link in links)
+        return is_connected or self._door.is_banned_by_operator(node_key)
 
     def _on_found(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> None:
         """Record which node of this network has answered at an address."""
@@ -255,8 +260,12 @@ class Dialer:
     def _on_connected_already(self, dial: Dial, node_key: bytes) -> None:
         """Handle a dialed address that turned out to belong to a node that is already connected.
 
-        The address is recorded as working, and the existing connection is kept.
+        The address is recorded as working, and the existing connection is kept. A configured address may also
+        have led to a banned node, which is no success.
         """
+        if self._door.is_banned_by_operator(node_key):
+            self._on_found(dial.endpoint, node_key)
+            return
         self._door.counts.feelers_worked += dial.kind is DialKind.FEELER
         self._book.on_success(*dial.endpoint, self._clock_ms())
         if dial.kind is DialKind.MANUAL:
@@ -285,7 +294,10 @@ class Dialer:
         if self._book.is_manual(endpoint):
             if endpoint not in self._own:
                 _log.info("not connecting to %s for now: %s", host_and_port(*endpoint), error)
-            self._on_found(endpoint, self._local.key.public)
+            # Behind a balancer, the node that answered here before may still be connected, and stays the peer.
+            reached = self._door.endpoints_of(link.node_key for link in self._hub.links.values())
+            if endpoint not in reached:
+                self._on_found(endpoint, self._local.key.public)
             self._note_error(endpoint, error)
             self._book.clear_failures(*endpoint)
         put_bounded(self._own, endpoint, self._clock_ms(), KEYS_MAX)

@@ -72,6 +72,17 @@ class PeerResolver(AbstractResolver):
         self._addresses = [item for item in before if item[1] != host]
         return 0 < len(self._addresses) < len(before)
 
+    def offers_only_this_machine(self) -> bool:
+        """Return whether all the remaining addresses are this machine's own. Only such an address can be bound."""
+        try:
+            for family, address in self._addresses or ():
+                if address != "::1":  # the hosts file may list it although IPv6 is turned off
+                    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+                        probe.bind((address, 0))
+        except OSError:
+            return False
+        return True
+
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
     ) -> list[ResolveResult]:

@@ -120,7 +120,7 @@ async def connect(
             if isinstance(error, SelfConnection) and resolver.rule_out(remote[0]):
                 has_found_itself = True
                 continue
-            if isinstance(error, ConnectFailed) and has_found_itself:
+            if isinstance(error, ConnectFailed) and has_found_itself and resolver.offers_only_this_machine():
                 raise SelfConnection from error  # as for `localhost`, when the node listens only on IPv4
             raise
         return PeerConnection(

@@ -52,7 +52,7 @@ def _undelivered_blocks(node: NodePort, status: RuntimeStatus) -> tuple[str, str
     if all(peer.pruned_below > own + 1 for peer in node.peers() if peer.height > own):
         return f"{cause}, because it has pruned them", "add an archive node as a peer"
     return cause, Step(
-        "if this node's height does not rise, check that the line to the peer passes large packets (a VPN may "
+        "if this node's height does not rise, check that the network path to the peer passes large packets (a VPN may "
         "need a smaller MTU), or add an archive node with ",
         ADD_PEER,
     )
@@ -89,6 +89,9 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
 
 def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     """Return the likely reason why no producer finds a block, with the remedy."""
+    undelivered = _undelivered_blocks(node, status)
+    if status.mining_waits and undelivered:
+        return f"this node's miner is waiting for a peer; {undelivered[0]}", undelivered[1]
     if status.mining_waits:
         return "this node's miner is waiting for a peer", waiting_advice(node, status)
     if status.mining and not status.may_mine:
@@ -96,7 +99,7 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
             "this node's key is not allowed to sign the next block",
             "if the key does not have the producer role, run the command shown in the node's log, or start another producer",
         )
-    if undelivered := _undelivered_blocks(node, status):
+    if undelivered:
         return undelivered
     tree = node.chain.tree
     seconds = block_work(tree.context(tree.tip).bits) / (status.hash_rate or PLAIN_HASHES_PER_SECOND)

@@ -11,6 +11,7 @@ from facechain.node.maintenance.doctor_peer_checks import examine_named_peers
 from facechain.node.peers import admission, dialer
 from facechain.node.service import clock_ms
 from facechain.node.settings.value_types import Endpoint, PeerPattern
+from facechain.node.wire.name_lookup import PeerResolver
 from support.chain import make_genesis
 from support.live import live_node
 from support.named_peers import named_peers
@@ -158,3 +159,51 @@ async def test_address_is_checked_again_for_a_new_node(tmp_path, genesis, monkey
         targets.append(new)
         await node.until(lambda: key(new) in keys(node))
         assert [link.node_key for link in control.named_links()] == [key(new)]
+
+
+async def test_nodes_behind_one_balancer_keep_their_one_connection(tmp_path, genesis, monkeypatch):
+    for name in ("RECHECK_MS", "ITSELF_RETRY_MS"):
+        monkeypatch.setattr(dialer, name, 100)
+    targets = []
+    async with (
+        balancer(targets) as shared,
+        live_node(tmp_path / "a", genesis, max_outbound=0) as first,
+        live_node(tmp_path / "b", genesis, max_outbound=0) as second,
+    ):
+        targets.append(second)
+        await first.node.peer_control.add(shared.host, shared.port)
+        await first.until(lambda: keys(first) and keys(second))
+        before = list(first.node.hub.links), list(second.node.hub.links)
+        await second.node.peer_control.add(shared.host, shared.port)
+        for target in (second, first, second):
+            targets.append(target)
+            await after_dials(second, 2)
+            assert (list(first.node.hub.links), list(second.node.hub.links)) == before
+        assert [link.node_key for link in second.node.peer_control.named_links()] == [key(first)]
+
+
+async def test_checking_a_banned_peers_address_makes_no_connection(tmp_path, genesis, monkeypatch):
+    monkeypatch.setattr(dialer, "RECHECK_MS", 100)
+    async with (
+        live_node(tmp_path / "banned", genesis, max_outbound=0) as banned,
+        live_node(tmp_path / "node", genesis, max_outbound=0) as node,
+    ):
+        await node.node.peer_control.ban(PeerPattern.parse(key(banned).hex()), "retired", 3_600)
+        await node.node.peer_control.add("127.0.0.1", banned.addresses.peer.port)
+        await after_dials(node, 3)
+        assert named(node).last_success_ms == 0
+        assert "bans" in named(node).last_error.message
+
+
+@pytest.mark.parametrize("is_elsewhere", [True, False])
+async def test_a_name_that_also_leads_to_the_node_keeps_the_error_of_another_machine(
+    tmp_path, genesis, monkeypatch, is_elsewhere
+):
+    entries = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (host, 0)) for host in ("127.0.0.1", "127.0.0.2")]
+    async with live_node(tmp_path / "node", genesis) as node:
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: entries)
+        if is_elsewhere:  # a test may dial no other machine
+            monkeypatch.setattr(PeerResolver, "offers_only_this_machine", lambda _: False)
+        await node.node.peer_control.add("nodes.example", node.addresses.peer.port)
+        await node.until(lambda: named(node).is_itself or named(node).last_error)
+        assert named(node).is_itself != is_elsewhere

@@ -85,7 +85,11 @@ async def test_health_checks_over_tls_keep_no_handshake_slot(tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["health check", "dial"])
-async def test_tls_buffers_are_freed_without_the_automatic_collector(tmp_path, genesis, kind):
+async def test_tls_buffers_are_freed_without_the_automatic_collector(tmp_path, genesis, kind, monkeypatch):
+    monkeypatch.setattr(
+        CONNECTION_GARBAGE, "_full_at", CONNECTION_GARBAGE._full_at
+    )  # it is put back afterwards
+
     def buffers():
         return sum(type(item) is SSLProtocol for item in gc.get_objects())
 
