@@ -20,6 +20,7 @@ from .batch.description import BatchDescription
 from .batch.folder import Mark
 from .batch.producer import BatchProducer
 from .batch.provenance import ProduceOptions
+from .batch.selection import Progress
 from .batch.settings import ProducerSettings
 from .batch.source import BatchSource
 from .batch.unfinished_run import stopped_description
@@ -79,23 +80,24 @@ class ProducerSetup(ProducerSettings):
                 source=self.source,
                 seeds=self.seeds,
                 settings=self,
-                annotate=self._annotator(),
+                classify=self._classifier() if self.predicts_expressions else None,
                 mark=mark,
             )
 
-    def _annotator(self) -> Callable[[Path], object]:
+    def _classifier(self) -> Callable[[Path, Progress], object]:
         """Return a function that predicts facial expressions for the images in a batch folder.
 
         The function also saves the predictions in that folder.
         """
-        if not self.predicts_expressions:
-            return lambda _: None
         from .device import open_device
         from .expression.annotate_batch_folder import annotate_batch
         from .expression.checkpoints import load_classifier
 
         classifier = load_classifier(None)
         device = open_device("cpu" if self.is_on_ray else self.device, bf16=False)
-        return lambda folder: {
-            "expression": [image.expression for image in annotate_batch(folder, classifier, device).images]
-        }
+
+        def classify(folder: Path, on_progress: Progress) -> dict[str, list[str]]:
+            table = annotate_batch(folder, classifier, device, on_progress)
+            return {"expression": [image.expression for image in table.images]}
+
+        return classify

@@ -11,8 +11,23 @@ if TYPE_CHECKING:
     from facechain.gan.expression.checkpoints import LoadedClassifier
     from facechain.gan.expression.dataset import LabelledFaces
     from facechain.gan.expression.distribution import Distribution
+    from facechain.gan.expression.training_run import ExpressionResult
 
 DIGITS = 4
+
+
+def trained_classifier_lines(result: "ExpressionResult") -> list[str]:
+    """Return the result of a training run as text, with the accuracy for each class."""
+    summary = (
+        ("classifier", result.classifier),
+        ("images seen", result.images_seen),
+        ("finished", result.finished),
+        ("best images seen", result.best_images_seen),
+        ("selection accuracy", _share(result.selection_accuracy)),
+        ("checkpoints", result.checkpoints),
+    )
+    classes = ((name, _share(value)) for name, value in result.class_accuracies.items())
+    return [*facts(summary), "", *columns(("class", "accuracy"), classes)]
 
 
 def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClassifier") -> dict[str, Any]:
@@ -53,7 +68,7 @@ def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
     """Return an expression classifier's scores as text: a row per expression, the confusion matrix and a summary."""
     names = [item.name for item in scores.per_class]
     classes = columns(
-        ("class", "n", "precision", "recall", "F1"),
+        ("class", "n", "precision", "recall (accuracy)", "F1"),
         (
             (item.name, str(item.support), *(_share(v) for v in (item.precision, item.recall, item.f1)))
             for item in scores.per_class

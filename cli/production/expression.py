@@ -27,6 +27,7 @@ from facechain.cli.output_formatting.expression import (
     headline,
     score_lines,
     scores_content,
+    trained_classifier_lines,
 )
 from facechain.consensus.base.steps import Command, Step
 
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
     from facechain.gan.expression.dataset import LabelledFaces
     from facechain.gan.expression.inference import Probabilities
     from facechain.gan.expression.predictions_file import ExpressionTable
-    from facechain.gan.expression.training_run import ExpressionRun
+    from facechain.gan.expression.training_run import ExpressionResult, ExpressionRun
 
 PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
 
@@ -142,7 +143,7 @@ def train(
     """Train a classifier of facial expressions.
 
     The command trains on the data set's "Training" split, and keeps the checkpoint that scores best on the
-    "PublicTest" split.
+    "PublicTest" split. Without splits, it trains on all images but a tenth, which it uses to choose the checkpoint.
 
     With --resume, an interrupted run continues exactly as if it had never stopped. You can change --images
     and --decay-share as long as the learning rate has not begun to decay.
@@ -183,13 +184,19 @@ def train(
         counts = f"{len(run.training):,} faces for training, {len(run.selection):,} for selection"
         say(f"{preset}: {counts}; {where.name}")
         result = _run(run, checkpoint_interval(out, checkpoint_images, resume=resume))
-    finished = bool(result["finished"])
-    with showing_result(finished=finished):
-        show(
-            {name: str(value) if isinstance(value, Path) else value for name, value in result.items()},
-            as_json=as_json,
+    with showing_result(finished=result.finished):
+        content = dataclasses.asdict(result) | {"classifier": str(result.classifier)}
+        emit(content, as_json=as_json, lines=trained_classifier_lines(result))
+    _warn_of_only_answer(result.only_answer)
+    return exit_code_of(finished=result.finished, auto_resume=auto_resume)
+
+
+def _warn_of_only_answer(answer: str | None) -> None:
+    if answer is not None:
+        say_warning(
+            f'the classifier answers "{answer}" for every face, so its accuracy is only the share of that class. '
+            "It needs more training or more faces"
         )
-    return exit_code_of(finished=finished, auto_resume=auto_resume)
 
 
 def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionConfig":
@@ -204,13 +211,13 @@ def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionCon
     return dataclasses.replace(find_preset(preset), seed=seed, **changes)
 
 
-def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
+def _run(run: "ExpressionRun", checkpoint_images: int) -> "ExpressionResult":
     from facechain.gan.training.checkpoint_interval import save_checkpoint_interval
 
     save_checkpoint_interval(run.folder, checkpoint_images)
     with stop_on_signals() as stopped, progress_bar(run.config.total_images, "train") as advance:
         advance(run.trainer.images_seen)
-        return dataclasses.asdict(run.run(on_step=advance, stop=stopped, checkpoint_images=checkpoint_images))
+        return run.run(on_step=advance, stop=stopped, checkpoint_images=checkpoint_images)
 
 
 @expression.command(epilog=examples("facechain expression join wide/ resnet/ --out both.safetensors"))
@@ -270,7 +277,7 @@ def evaluate(
     because they have no true labels.
     """
     from facechain.gan.data.reading_rules import recorded_rules
-    from facechain.gan.expression.accuracy_metrics import score
+    from facechain.gan.expression.accuracy_metrics import only_answer, score
     from facechain.gan.expression.inference_inputs import is_produced
 
     if data.exists() and is_produced(data):
@@ -284,6 +291,7 @@ def evaluate(
     chosen = _choose(faces, usages)
     probabilities = _predict(loaded, chosen, device)
     scores = score(probabilities, chosen.labels)
+    _warn_of_only_answer(only_answer(scores.confusion))
     content = scores_content(scores, chosen, loaded) | _without_copies(faces, chosen, probabilities)
     if as_json:
         emit_line(content)

@@ -25,7 +25,7 @@ GUESSABLE_SEED = (
 def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
     """Print a summary of the reference faces and any warnings, and return the warnings.
 
-    The warnings concern the seed, the model, the release filter and the space for the batch `out`.
+    The warnings concern the seed, the model, the release filter, the expressions and the space for the batch `out`.
     """
     options, reference = producer.description.options, producer.description.reference
     warnings = (
@@ -47,6 +47,8 @@ def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
         if form := producer.release_filter.facts().get("recognizer_input"):
             say(f"the recogniser works best with this input: {form}")
         warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
+    if producer.expression_warning:
+        warnings.append(producer.expression_warning)
     if store_warning := producer.store_warning(out):
         warnings.append(store_warning)
     for warning in warnings:

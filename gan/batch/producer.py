@@ -56,6 +56,8 @@ from .store_space import space_warning
 from .unfinished_run import UnfinishedRun, open_run, stopped_description, unfinished_folder
 
 NAMES_SHOWN: Final = 10
+EXPRESSION_SIDE: Final = 48
+"""The size of the faces on which the built-in expression classifier was trained."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +75,8 @@ class BatchProducer:
     """Set by `with_filter`."""
     annotate: Callable[[Path], object] = lambda _: None
     mark: Mark | None = None
+    classify: Callable[[Path, Progress], object] | None = None
+    """Predicts the expressions in a batch folder. It is like `annotate`, but reports its progress."""
 
     def __post_init__(self) -> None:
         if self.settings.is_on_ray and self.source.generator is None:
@@ -91,6 +95,17 @@ class BatchProducer:
         """The warning that the opened release filter may miss copies, because the faces are framed differently."""
         warning = None if self.release_filter is None else self.release_filter.framing_warning
         return warning and f"release filter: {warning}"
+
+    @property
+    def expression_warning(self) -> str | None:
+        """The warning that the faces are too small for their predicted expressions to be trusted."""
+        side = min(self.source.loaded.width, self.source.loaded.height)
+        if self.classify is None or side >= EXPRESSION_SIDE:
+            return None
+        return (
+            f"the predicted expressions are unreliable, because the faces have {side} pixels a side and the classifier "
+            f"was trained on {EXPRESSION_SIDE}. In a trial at 32 pixels, the share of neutral faces fell from 30% to 12%"
+        )
 
     def store_warning(self, out: Path) -> str | None:
         """Return the warning that the copies of the batch `out` are unlikely to fit into the image store."""
@@ -239,6 +254,12 @@ class BatchProducer:
         self.settings.on_message(f"{omitted}. They are saved in {path}")
         return str(path)
 
+    def _annotate(self, folder: Path, on_progress: Progress) -> dict[str, object]:
+        """Return the columns that `classify` and `annotate` add to the batch's table."""
+        predicted = None if self.classify is None else self.classify(folder, on_progress)
+        added = (predicted, self.annotate(folder))
+        return {name: column for table in added if isinstance(table, dict) for name, column in table.items()}
+
     def _make(
         self,
         description: BatchDescription,
@@ -262,7 +283,7 @@ class BatchProducer:
                     engine=engine,
                     calls=calls,
                     on_progress=on_progress,
-                    annotate=self.annotate,
+                    annotate=lambda folder: self._annotate(folder, on_progress),
                     mark=self.mark,
                     label_secret=self.seeds.label_secret,
                     keep_names=lambda indices: self._keep_names(run.out, indices),

@@ -15,12 +15,19 @@ from dataclasses import dataclass, field
 from typing import IO, Final
 
 from facechain.gan.errors import DatasetError
-from facechain.media.files.text_tables import SAMPLE_BYTES, CsvRows, Dialect, detect_dialect, detect_encoding
+from facechain.media.files.text_tables import (
+    CELL_CHARACTERS_MAX,
+    SAMPLE_BYTES,
+    CsvRows,
+    Dialect,
+    detect_dialect,
+    detect_encoding,
+)
 
 from .list_files import File
 
 MAX_TABLE_BYTES: Final = 2**30
-MAX_LINE_CHARACTERS: Final = 2**20
+MAX_LINE_CHARACTERS: Final = CELL_CHARACTERS_MAX
 
 SHOWN_BYTES: Final = 40
 """Number of bytes that an error message shows on each side of an undecodable byte."""

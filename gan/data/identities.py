@@ -21,7 +21,14 @@ from .celeba_identities import MAX_LIST_BYTES as MAX_LIST_BYTES  # noqa: PLC0414
 from .celeba_identities import read_identity_list
 from .csv_tables import Columns, CsvRow, first_line, read_table, split_cell_lines
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
-from .label_path_matching import FILE_COLUMNS, TableValues, match_each_alone, match_tables, names_any
+from .label_path_matching import (
+    FILE_COLUMNS,
+    TableValues,
+    match_each_alone,
+    match_tables,
+    names_any,
+    values_by_file,
+)
 from .label_path_matching import PERSON_COLUMNS as PERSON_COLUMNS  # noqa: PLC0414 - released under this path
 from .list_files import File
 from .placeholder_names import is_placeholder
@@ -128,8 +135,7 @@ class IdentityResolver:
         return True
 
     def _read(self, file: File, rows: Sequence[CsvRow]) -> dict[str, str]:
-        identities: dict[str, str] = {}
-        disputed, placeholders = [], []
+        named, placeholders = [], []
         split = set(split_cell_lines(rows, PERSON_COLUMNS))
         for row in rows:
             image, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
@@ -138,9 +144,8 @@ class IdentityResolver:
             elif who and is_placeholder(who):
                 placeholders.append((row.line, who))
                 who = ""
-            if image in identities and normalise_name(identities[image]) != normalise_name(who):
-                disputed.append(row.line)
-            identities[image] = who
+            named.append((row.line, image, who))
+        identities, disputes = values_by_file(file.path, named, what="person", key=normalise_name)
         self._census.ignored_names += len(split) + len(placeholders)
         if split:
             self._census.remarks.append(
@@ -154,11 +159,7 @@ class IdentityResolver:
                 f"{file.path} has a placeholder instead of a name in {len(placeholders):,} of its rows, "
                 f"starting with {word[:40]!r} on line {line}, so those rows do not identify anyone"
             )
-        if disputed:
-            self._census.remarks.append(
-                f"in {len(disputed):,} of its rows, starting at line {disputed[0]}, {file.path} lists an image "
-                "again with a different person; the last row for each image is used"
-            )
+        self._census.remarks += disputes
         return {image: who for image, who in identities.items() if who}
 
     def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
@@ -36,6 +36,33 @@ class TableValues(Generic[Value]):
     def paths(self) -> Iterator[tuple[str, Value]]:
         """Yield each row's file path, relative to the data set's root, with its value."""
         return ((self.folder + file, value) for file, value in self.values.items())
+
+
+def values_by_file(
+    table: str,
+    rows: Iterable[tuple[int, str, Value]],
+    *,
+    what: str,
+    key: Callable[[Value], object] = lambda value: value,
+) -> tuple[dict[str, Value], list[str]]:
+    """Return the last value that a table gives each file, and a remark for the user if rows contradict each other.
+
+    Each of the `rows` has a line number, a file name and a value. `what` says in the remark what the values are, and
+    two values agree if they have the same `key`.
+    """
+    values: dict[str, Value] = {}
+    disputed = []
+    for line, file, value in rows:
+        if file in values and key(values[file]) != key(value):
+            disputed.append(line)
+        values[file] = value
+    if not disputed:
+        return values, []
+    remark = (
+        f"in {len(disputed):,} of its rows, starting at line {disputed[0]}, {table} lists an image again with a "
+        f"different {what}; the last row for each image is used"
+    )
+    return values, [remark]
 
 
 def match_tables(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:

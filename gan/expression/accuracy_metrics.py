@@ -92,6 +92,17 @@ def macro_f1(confusion: Confusion) -> float:
     return float(f1[present].mean()) if present.any() else 0.0
 
 
+def class_accuracies(confusion: Confusion) -> dict[str, float]:
+    """Return the share of each class's images that are predicted correctly, for the classes that have any."""
+    return {item.name: item.recall for item in _per_class(confusion) if item.support}
+
+
+def only_answer(confusion: Confusion) -> str | None:
+    """Return the class that is predicted for every image, or None if the predictions differ or are all correct."""
+    answers = np.flatnonzero(confusion.sum(0))
+    return CLASSES[answers[0]] if len(answers) == 1 and confusion.trace() < confusion.sum() else None
+
+
 def wilson(right: int, total: int, *, z: float = Z_95) -> Interval:
     """Return the Wilson confidence interval of the proportion `right / total`, by default at 95%."""
     return results_and_intervals.wilson(right, total, z=z)

@@ -6,6 +6,7 @@ are neither signed nor submitted.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 from facechain.gan.device import Device
@@ -19,15 +20,30 @@ from .inference_inputs import batch_file_hashes, open_images
 from .predictions_file import ExpressionTable, make_table, read_table, write_table
 
 
-def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> ExpressionTable:
+def annotate_batch(
+    folder: Path,
+    loaded: LoadedClassifier,
+    device: Device,
+    on_progress: Callable[[str, int, int], object] = lambda *_: None,
+) -> ExpressionTable:
     """Predict the facial expression in each image of a folder, and write or replace its `expressions.jsonl`.
+
+    `on_progress` is called with the name of the step, the number of images done, and their total.
 
     Raises:
         DatasetError: the folder's images differ from those that its `manifest.json` lists.
     """
     faces = open_images([folder], resolution=loaded.config.classifier.resolution)
     check_matches_manifest(folder, faces)
-    probabilities = predict(loaded.module, faces.images, device)
+    done = 0
+
+    def advance(count: int) -> None:
+        nonlocal done
+        done += count
+        on_progress("classify expressions", done, len(faces))
+
+    advance(0)
+    probabilities = predict(loaded.module, faces.images, device, on_images=advance)
     table = make_table(faces.names, faces.file_hashes, probabilities, classifier=loaded.digest)
     write_table(folder / EXPRESSIONS_FILE, table)
     return table

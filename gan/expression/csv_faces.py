@@ -41,9 +41,24 @@ def read_faces(file: File) -> Iterator[PixelRow] | None:
     return None if rows is None else (_read(file, row) for row in rows)
 
 
+def _grey_levels(file: File, row: CsvRow) -> list[str]:
+    """Return a row's pixels as text. If they are its last column, the table's delimiter may separate them too."""
+    words = row.cells.get(PIXELS, "").replace(",", " ").split()
+    if len(words) != 1:
+        return words
+    if not any(row.surplus) or next(filter(None, reversed(row.headings))) != PIXELS:
+        raise DatasetError(
+            f"{file.path} line {row.line}: the column `{PIXELS}` has only one value, so the pixels seem to be "
+            "spread over several cells",
+            advice="put all the pixels of a face into one cell, with spaces between them",
+        )
+    return [*words, *filter(None, row.surplus)]
+
+
 def _read(file: File, row: CsvRow) -> PixelRow:
+    words = _grey_levels(file, row)
     try:
-        levels = bytes(map(int, row.cells.get(PIXELS, "").split()))
+        levels = bytes(map(int, words))
     except ValueError as error:
         raise DatasetError(
             f"{file.path} line {row.line}: pixels must be numbers from 0 to 255 ({error})"

@@ -28,6 +28,7 @@ from .csv_faces import TABLE_SUFFIX, read_faces
 from .labels import (
     NUMBERED_CLASSES,
     UNKNOWN_USAGE,
+    USAGES,
     ExpressionLabel,
     LabelResolver,
     read_votes,
@@ -42,6 +43,9 @@ SELECTION_BYTES: Final = 26
 
 An image is picked if the first byte of its hash is below this value.
 """
+
+NO_USAGE: Final = "images without a known usage"
+USAGES_SHOWN: Final = 5
 
 FER_TABLES: Final = ("fer2013.csv", "icml_face_data.csv")
 
@@ -271,24 +275,49 @@ def _without(faces: LabelledFaces, leaving: NDArray[np.bool_], kind: str) -> Lab
 
 
 def with_selection(faces: LabelledFaces) -> LabelledFaces:
-    """Move about a tenth of the training images to the validation split, if the data set has no such split.
+    """Return a data set with the two splits that training needs, and note in its statistics what was decided.
 
-    Copies of the data set from Kaggle have none. Images are chosen by a hash of their pixels, so identical
-    images stay in the same split.
+    If no image is marked for training, those without a usage are. If there is no validation split, as in the copies of
+    FER2013 from Kaggle, about a tenth of the training images are moved there. They are chosen by a hash of their
+    pixels, so identical images stay in the same split.
     """
+    if TRAINING not in faces.usages:
+        faces = replace(faces, usages=tuple(usage or TRAINING for usage in faces.usages))
+    _note_unknown_usages(faces)
     if SELECTION in faces.usages or TRAINING not in faces.usages:
         return faces
-    usages = [
-        SELECTION
-        if usage == TRAINING and hashlib.sha256(image.tobytes()).digest()[0] < SELECTION_BYTES
-        else usage
-        for usage, image in zip(faces.usages, faces.images, strict=True)
-    ]
+    hashes = {
+        number: hashlib.sha256(faces.images[number].tobytes()).digest()[0]
+        for number, usage in enumerate(faces.usages)
+        if usage == TRAINING
+    }
+    highest = max(
+        SELECTION_BYTES - 1, min(hashes.values())
+    )  # a small set may have no hash that is low enough
+    chosen = {number for number, value in hashes.items() if value <= highest}
     faces.census.remarks.append(
-        f"the data set has no validation images, so {usages.count(SELECTION):,} training images are used to "
-        "select the checkpoint"
+        f"the data set has no validation images, so {len(chosen):,} training images are used to select the "
+        "checkpoint"
     )
+    usages = (SELECTION if number in chosen else usage for number, usage in enumerate(faces.usages))
     return replace(faces, usages=tuple(usages))
+
+
+def _note_unknown_usages(faces: LabelledFaces) -> None:
+    """Count the images that belong to no known split as left out, and name their usages."""
+    unknown = Counter(usage for usage in faces.usages if usage not in USAGES.values())
+    if not unknown:
+        return
+    faces.census.pictures -= unknown.total()
+    faces.census.left_out[NO_USAGE] += unknown.total()
+    usages = ", ".join(
+        f"{repr(usage[:40]) if usage else 'empty'} ({count:,})"
+        for usage, count in unknown.most_common(USAGES_SHOWN)
+    )
+    faces.census.remarks.append(
+        f"warning: {unknown.total():,} images are left out, because their usage is not known: {usages}. Give each "
+        "image the usage train, val or test"
+    )
 
 
 def to_grey(pixels: Pixels) -> Pixels:

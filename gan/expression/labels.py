@@ -1,7 +1,7 @@
 """Read each face's expression class and split (its "usage") from tables and folder names.
 
-It supports `labels.csv`, FERPlus's `fer2013new.csv` and the usual folder layouts. Unknown classes and
-contradictory labels are errors.
+It supports `labels.csv`, FERPlus's `fer2013new.csv` and the usual folder layouts. An unknown class is an error,
+and so is a table that contradicts an image's folder.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final
 from facechain.gan.data.csv_tables import Columns, CsvRow, first_line, read_table
 from facechain.gan.data.identities import LABELS_NAME
 from facechain.gan.data.ingest_statistics import IngestStatistics
-from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, fill_gaps
+from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, fill_gaps, values_by_file
 from facechain.gan.data.list_files import File
 from facechain.gan.errors import DatasetError
 
@@ -179,7 +179,9 @@ class LabelResolver:
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
                     advice="the table needs a `file` column and a `name` or `label` column",
                 ).with_values(expected="columns file and name or label", got=first_line(file))
-            values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
+            listed = ((row.line, row.value(FILE_COLUMNS), row_label(file, row)) for row in rows)
+            values, disputes = values_by_file(file.path, listed, what="class or usage")
+            self._census.remarks += disputes
             self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))
         elif (votes := read_votes(file)) is not None:
             pairs = [(row.cells.get("image name", ""), _majority_label(file, row)) for row in votes]

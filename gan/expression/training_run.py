@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -33,7 +33,7 @@ from facechain.gan.model.checkpoints import (
 from facechain.media.files.atomic_write import write_atomically
 from facechain.media.files.synced import make_folders, sync_files
 
-from .accuracy_metrics import confusion_matrix, macro_f1
+from .accuracy_metrics import Confusion, class_accuracies, confusion_matrix, macro_f1, only_answer
 from .checkpoints import EXPRESSION_FILE, load_classifier, save_classifier
 from .config import ExpressionConfig, to_json
 from .dataset import PREPARATION, SELECTION, TRAINING, LabelledFaces
@@ -60,6 +60,10 @@ class ExpressionResult:
     """Accuracy of the chosen checkpoint on the validation images that selected it."""
     checkpoints: int
     """Number of checkpoints among which the best one was chosen."""
+    class_accuracies: Mapping[str, float] = field(default_factory=dict)
+    """The accuracy for each class that occurs among the validation images."""
+    only_answer: str | None = None
+    """The class that the chosen checkpoint predicts for all validation images, if it predicts no other."""
 
 
 class ExpressionRun:
@@ -112,6 +116,7 @@ class ExpressionRun:
             self.trainer.start_trunk(resnet_weights)
         self._since = time.monotonic()
         self._since_step = 0
+        self._confusions: dict[Path, Confusion] = {}
         self._prepare(newest)
 
     def _prepare(self, newest: Path | None) -> None:
@@ -207,19 +212,24 @@ class ExpressionRun:
 
     def _select(self, path: Path) -> dict[str, float]:
         """Return the accuracy and macro-F1 of a saved classifier on the validation images."""
-        loaded = load_classifier(path)
-        predicted = predict(loaded.module, self.selection.images, self.trainer.device).argmax(1)
-        confusion = confusion_matrix(self.selection.labels, predicted)
+        confusion = self._confusions[path] = self._confusion(path)
         return {
             "selection_accuracy": float(confusion.trace() / confusion.sum()),
             "selection_macro_f1": macro_f1(confusion),
         }
+
+    def _confusion(self, path: Path) -> Confusion:
+        predicted = predict(load_classifier(path).module, self.selection.images, self.trainer.device).argmax(
+            1
+        )
+        return confusion_matrix(self.selection.labels, predicted)
 
     def _finish(self) -> ExpressionResult:
         rows = read_stats(self.folder)
         best = max(rows, key=lambda row: (row["selection_accuracy"], row["images_seen"]))
         source = checkpoint_folder(self.folder, best["images_seen"]) / EXPRESSION_FILE
         self._write(EXPRESSION_FILE, source.read_bytes())
+        confusion = self._confusions[source] if source in self._confusions else self._confusion(source)
         return ExpressionResult(
             classifier=self.folder / EXPRESSION_FILE,
             images_seen=self.trainer.images_seen,
@@ -227,6 +237,8 @@ class ExpressionRun:
             best_images_seen=best["images_seen"],
             selection_accuracy=best["selection_accuracy"],
             checkpoints=len(rows),
+            class_accuracies=class_accuracies(confusion),
+            only_answer=only_answer(confusion),
         )
 
 

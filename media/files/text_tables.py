@@ -22,6 +22,8 @@ SAMPLE_BYTES: Final = 2**16
 TITLE_ROWS: Final = 20
 """Maximum number of rows that may precede a table's header row."""
 DELIMITERS: Final = (",", ";", "\t", "|")
+CELL_CHARACTERS_MAX: Final = 2**20
+"""Size limit of a cell. Python's own limit is an eighth of this, too little for the pixels of a large face."""
 
 _BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -74,6 +76,8 @@ class CsvRows:
 
     def __init__(self, lines: Iterable[str], dialect: Dialect, *, strict: bool) -> None:
         """With `strict`, a stray or missing quotation mark is an error."""
+        # The limit belongs to the whole process, so a higher one that the program has set is kept.
+        csv.field_size_limit(max(csv.field_size_limit(), CELL_CHARACTERS_MAX))
         self._reader = csv.reader(lines, delimiter=dialect.delimiter, skipinitialspace=True, strict=strict)
         self._titles = dialect.titles
 
