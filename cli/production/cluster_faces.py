@@ -5,22 +5,31 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
+from click.core import ParameterSource
 
 from facechain.cli.common.clustering_options import alone_warning, clustering_options, fit_default_clusters
 from facechain.cli.common.generator_options import report_ingest_statistics
-from facechain.cli.common.options import examples, json_option, path_option
-from facechain.cli.common.output import columns, emit, facts, plain, say_warning
+from facechain.cli.common.options import LongNameOption, examples, folder_option, json_option, path_option
+from facechain.cli.common.output import emit, say_warning
 from facechain.cli.common.progress import progress_bar
+from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.clusters import clustering_result, comparison_result
 
 if TYPE_CHECKING:
-    from facechain.gan.clusters.clustering import Clustering, ClusteringOptions
+    from facechain.gan.clusters.clustering import ClusteringOptions
+    from facechain.gan.clusters.stored_images import StoredImages
+
+_FOR_NEW_CLUSTERS = (
+    *("clusters", "cluster_by", "components", "umap"),
+    *("k_min_cluster_size", "small_clusters", "cluster_backend", "seed"),
+)
 
 
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--images", "--out", "--clusters", "--cluster-by", "--umap"],
+        USUAL: ["--images", "--out", "--clusters", "--cluster-by", "--from", "--umap"],
         "Finding the faces": ["--framing", "--detector"],
         "Small clusters": ["--k-min-cluster-size", "--small-clusters"],
         "k-means": ["--components", "--cluster-backend", "--seed"],
@@ -29,15 +38,23 @@ if TYPE_CHECKING:
         "facechain cluster --images faces/ --out clusters/",
         "facechain cluster --images faces/ --cluster-by face --clusters 8 --out clusters/",
         "facechain cluster --images faces.npy --clusters 0 --umap --out clusters/",
+        "facechain cluster --images other-faces/ --from batch/ --out comparison/",
     ),
 )
 @path_option(
     "--images",
     required=True,
-    help="Folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which does not have to "
+    help="Batch, folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which does not have to "
     "fit in memory.",
 )
-@path_option("--out", required=True, help="Folder for the results.")
+@path_option("--out", required=True, help="Folder for the results. It must not be a training run or a batch.")
+@folder_option(
+    "--from",
+    "earlier",
+    cls=LongNameOption,
+    exists=True,
+    help="Sort the images into the clusters of this batch or earlier result, and compare the two sets' shares.",
+)
 @clustering_options
 @click.option(
     "--components",
@@ -45,7 +62,7 @@ if TYPE_CHECKING:
     default=64,
     help="Number of principal components to use for clustering.",
 )
-@click.option("--umap", is_flag=True, help="Also draw a UMAP scatter plot. Requires the 'umap' extra.")
+@click.option("--umap", is_flag=True, help="Also draw a UMAP map. Requires the 'umap' extra.")
 @click.option("--seed", default="0", help="Seed: 64 hex digits, or any text.")
 @json_option
 def cluster(
@@ -57,64 +74,88 @@ def cluster(
     umap: bool,
     seed: str,
     as_json: bool,
+    earlier: Path | None = None,
 ) -> None:
     """Sort faces into clusters by mini-batch k-means.
 
     Images are clustered either by their pixels or by their facial features. The command writes the model, a
-    table of labels, charts, and the face nearest to each centroid, and prints how well the clusters are
-    separated.
+    table of each image's cluster, a table of each cluster's size and representative image, and charts. It prints
+    how well the clusters are separated.
+
+    With --from, no new clusters are formed. Each image goes to the nearest of the earlier centroids.
     """
-    from facechain.gan.clusters.files import write_clustering, write_umap
-    from facechain.gan.clusters.stage_record import clustering_record
-    from facechain.gan.clusters.stored_images import open_stored_images
+    from facechain.gan.clusters.files import shown_images, write_clustering, write_umap
+    from facechain.gan.clusters.stage_record import clustering_record, stages_before_clustering
     from facechain.gan.faces.copy_details import is_framed_as_portrait
     from facechain.gan.model.latents import parse_seed
-    from facechain.gan.provenance_records import extend, read_stages, without_plain_digests, write_stages
-    from facechain.media.dataset.layout import STAGE_FILE
+    from facechain.gan.provenance_records import extend, write_stages
+    from facechain.gan.result_folders import check_result_folder
+    from facechain.media.files.file_origin import real_faces_warning
 
-    with progress_bar(None, "decode") as advance:
-        stored = open_stored_images(images, advance=advance)
+    check_result_folder(out)
+    if earlier is not None:
+        _sort_into(earlier, images, out, clustering, as_json=as_json)
+        return
+    stored, before = _open_images(images), stages_before_clustering(images)
     faces = stored.faces
-    if faces.census.found:
-        report_ingest_statistics(faces.source, faces.census)
-    before = without_plain_digests(read_stages(images / STAGE_FILE)) if images.is_dir() else ()
     if any(is_framed_as_portrait(dict(stage.details)) for stage in before):
         clustering = clustering.for_portraits()
     options = fit_default_clusters(replace(clustering, components=components), len(faces))
     with progress_bar(len(faces), "cluster") as advance:
         result = stored.cluster(options, seed=parse_seed(seed), advance=advance)
-    if result.without_face:
-        say_warning(f"no face was found in {result.without_face} of the {len(faces)} images")
+    _warn_of_missing_faces(result.without_face, len(faces))
     if warning := alone_warning(result.sizes.tolist()):
         say_warning(warning)
-    digest = write_clustering(result, faces.names, stored.previews(result.medoids.tolist()), out)
+    previews = stored.previews(shown_images(result))
+    digest = write_clustering(result, faces.names, previews, out)
     if umap:
-        write_umap(result, out, seed=parse_seed(seed))
+        write_umap(result, out, seed=parse_seed(seed), images=previews)
     write_stages(
         out, extend(before, clustering_record(result, options, before[-1].label if before else None))
     )
-    _print(result, out, digest, seed=parse_seed(seed), as_json=as_json)
-
-
-def _print(result: "Clustering", out: Path, digest: bytes, *, seed: bytes, as_json: bool) -> None:
-    from facechain.gan.clusters.descriptions import describe_clusters
-    from facechain.gan.clusters.quality import measure_quality
-
-    content: dict[str, object] = {
-        "out": str(out),
-        "images": len(result.labels),
-        "withheld": len(result.labels) - int(result.sizes.sum()),
-        "clusters": len(result.centroids),
-        "feature_space": result.feature_space,
-        **({"framing": result.framing, "without_face": result.without_face} if result.framing else {}),
-        "smallest": int(result.sizes.min()),
-        "largest": int(result.sizes.max()),
-        "variance_kept": round(result.explained, 4),
-        **measure_quality(result, seed=seed).to_json(),
-        "model_sha256": digest.hex(),
-    }
-    lines = facts((name.replace("_", " "), plain(value)) for name, value in content.items())
-    if descriptions := describe_clusters(result):
-        content["descriptions"] = rows = descriptions.to_json()
-        lines += ["", *columns(list(rows[0]), [[str(cell) for cell in row.values()] for row in rows])]
+    content, lines = clustering_result(result, out, digest, seed=parse_seed(seed))
     emit(content, as_json=as_json, lines=lines)
+    if folders := stored.real_face_folders():
+        say_warning(
+            f"{real_faces_warning(folders)}. The pictures in {out} show them too, so do not publish those"
+        )
+
+
+def _sort_into(folder: Path, images: Path, out: Path, options: "ClusteringOptions", *, as_json: bool) -> None:
+    """Sort `images` into the clusters that are saved in `folder`, and print how the two sets differ."""
+    from facechain.gan.clusters.earlier_clusters import EarlierClusters
+    from facechain.gan.clusters.share_comparison import check_comparison_folder, compare_shares
+
+    context = click.get_current_context()
+    for name in _FOR_NEW_CLUSTERS:
+        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+            raise UsageError(
+                f"--{name.replace('_', '-')} is for new clusters, but --from uses those of {folder}",
+                advice="leave it out",
+            )
+    earlier = EarlierClusters.open(folder)
+    check_comparison_folder(out)
+    stored = _open_images(images)
+    with progress_bar(len(stored.faces), "cluster") as advance:
+        comparison = compare_shares(earlier, stored, options, advance=advance)
+    comparison.write(out)
+    content, lines = comparison_result(comparison, out)
+    emit(content, as_json=as_json, lines=lines)
+    _warn_of_missing_faces(comparison.without_face or 0, len(stored.faces))
+    for warning in comparison.warnings:
+        say_warning(warning)
+
+
+def _open_images(images: Path) -> "StoredImages":
+    from facechain.gan.clusters.stored_images import open_stored_images
+
+    with progress_bar(None, "decode") as advance:
+        stored = open_stored_images(images, advance=advance)
+    if stored.faces.census.found:
+        report_ingest_statistics(images.name, stored.faces.census)
+    return stored
+
+
+def _warn_of_missing_faces(missing: int, total: int) -> None:
+    if missing:
+        say_warning(f"no face was found in {missing} of the {total} images")

@@ -1,9 +1,10 @@
-"""Describe clusters of faces by their apparent age, sex and pose, as a table and a chart."""
+"""Describe clusters by their size and their representative image, and by apparent age, sex and pose if those are known."""
 
 from __future__ import annotations
 
 import csv
 import io
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
@@ -13,6 +14,7 @@ from numpy.typing import NDArray
 
 from facechain.gan.model.portrait_code import YAW_UNIT
 from facechain.media.faces.crop_geometry_and_attributes import AGE_GROUPS
+from facechain.media.files.spreadsheet_cells import without_formula
 
 from .clustering import WITHHELD, Clustering
 from .face_attributes import AGE, MALE, YAW
@@ -66,17 +68,32 @@ class ClusterDescriptions:
             for cluster, size in enumerate(self.sizes.tolist())
         ]
 
-    def table(self) -> str:
-        """Return CSV with a row for each cluster: its summary, and then the number of faces in each category."""
-        text = io.StringIO()
-        writer = csv.writer(text, lineterminator="\n")
+    def rows(self) -> list[list[object]]:
+        """Return a header and a row for each cluster: its summary, and then the number of faces in each category."""
         counted = [f"{name} {value}" for name, values in CATEGORIES.items() for value in values]
-        writer.writerow(["cluster", "images", *CATEGORIES, *counted])
         counts = np.hstack([self.counts[name] for name in CATEGORIES]).tolist()
-        writer.writerows(
-            [*row.values(), *numbers] for row, numbers in zip(self.to_json(), counts, strict=True)
-        )
-        return text.getvalue()
+        rows = ([*row.values(), *numbers] for row, numbers in zip(self.to_json(), counts, strict=True))
+        return [["cluster", "images", *CATEGORIES, *counted], *rows]
+
+    def table(self) -> str:
+        """Return `rows` as CSV."""
+        return csv_text(self.rows())
+
+
+def description_table(clustering: Clustering, names: Sequence[str]) -> str:
+    """Return CSV with a row for each cluster, which ends with the name of the image nearest to its centroid."""
+    descriptions = describe_clusters(clustering)
+    sizes = [("cluster", "images"), *enumerate(clustering.sizes.tolist())]
+    last = ["representative", *(without_formula(names[number]) for number in clustering.medoids.tolist())]
+    rows = descriptions.rows() if descriptions else sizes
+    return csv_text([*row, name] for row, name in zip(rows, last, strict=True))
+
+
+def csv_text(rows: Iterable[Iterable[object]]) -> str:
+    """Return rows as CSV, with the same line ends on every system."""
+    text = io.StringIO()
+    csv.writer(text, lineterminator="\n").writerows(rows)
+    return text.getvalue()
 
 
 def describe_clusters(clustering: Clustering) -> ClusterDescriptions | None:

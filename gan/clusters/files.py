@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
-import csv
 import hashlib
-import io
 import warnings
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
 import numpy as np
+from numpy.typing import NDArray
 from PIL import Image
 
 from facechain.consensus.base.steps import Step
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.data.decode_image import fit
 from facechain.gan.errors import MissingPackageError
-from facechain.gan.faces.contact_sheets import FACE_SIDE, captioned_sheet
 from facechain.gan.model.latents import derive_seed
-from facechain.gan.plots import cluster_composition, cluster_scatter, size_histogram
+from facechain.gan.plots import (
+    MapFace,
+    cluster_composition,
+    cluster_scatter,
+    largest_clusters,
+    save_for_print,
+    size_histogram,
+)
 from facechain.media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE as DESCRIPTIONS_FILE
 from facechain.media.dataset.layout import CLUSTER_LABELS_FILE as LABELS_FILE
 from facechain.media.dataset.layout import (
@@ -36,13 +41,18 @@ from facechain.media.files.synced import make_folders
 from facechain.media.system.install_advice import install_advice
 
 from .clustering import WITHHELD, Clustering
-from .descriptions import CATEGORIES, describe_clusters
+from .descriptions import CATEGORIES, csv_text, describe_clusters, description_table
 from .feature_space import Floats
+from .member_sheet import PREVIEW_SIDE, member_sheet, typical_members
 
 WITHHELD_NAME = "withheld"
 SCATTER_POINTS_MAX = 20_000
 UMAP_NEIGHBOURS = 15
-MEDOID_COLUMNS = 16
+MEDOID_COLUMNS = 8
+"""The most clusters in one row of the sheet of their faces."""
+SHARES_FILE = "cluster-shares.csv"
+SHARES_CHART = "cluster-shares.png"
+"""The files that `cluster --from` adds to the table of labels. A batch folder never has them."""
 
 
 class NumberedImages(Protocol):
@@ -56,59 +66,96 @@ def write_clustering(
 ) -> bytes:
     """Write a k-means clustering into `folder`, and return the SHA-256 of its model file.
 
-    The other files are a table of each image's cluster, charts, and the most central image of each cluster.
-    Only those are looked up in `images`. Clusters by the face also get a table and a chart that describe them.
+    The other files are a table of each image's cluster, a table of the clusters, and charts. Only the `shown_images`
+    are looked up in `images`, and of those only the clusters' representatives must be there.
     """
     make_folders(folder)
     model = clustering.encode()
     write_atomically(folder / CLUSTERS_FILE, lambda path: path.write_bytes(model))
-    write_atomically(folder / LABELS_FILE, lambda path: path.write_bytes(_label_table(clustering, names)))
-    shown = _plotted_slice(clustering)
-    planar = np.asarray(clustering.points[shown, :2])
-    if planar.shape[1] < 2:
-        planar = np.pad(planar, ((0, 0), (0, 1)))
-    cluster_scatter(planar, clustering.labels[shown], folder / SCATTER_FILE)
-    size_histogram(clustering.sizes, folder / HISTOGRAM_FILE)
-    captions = [f"{number}: {size}" for number, size in enumerate(clustering.sizes.tolist())]
+    write_labels(clustering.labels, names, folder)
+    write_table(folder / DESCRIPTIONS_FILE, description_table(clustering, names))
+    for name in (
+        COMPOSITION_FILE,
+        SHARES_FILE,
+        SHARES_CHART,
+    ):  # those of an earlier run describe other clusters
+        (folder / name).unlink(missing_ok=True)
+    members, sizes = typical_members(clustering), clustering.sizes
+    faces = {cluster: _read_faces(images, numbers) for cluster, numbers in members.items()}
+    plotted = _plotted_images(clustering)
+    planar = np.asarray(clustering.points[plotted, :2])
+    planar = np.pad(planar, ((0, 0), (0, 2 - planar.shape[1])))
+    on_map = _map_faces(clustering, plotted, planar, {cluster: own[0] for cluster, own in faces.items()})
+    cluster_scatter(planar, clustering.labels[plotted], folder / SCATTER_FILE, on_map, sizes)
+    size_histogram(sizes, folder / HISTOGRAM_FILE)
     if descriptions := describe_clusters(clustering):
-        write_atomically(folder / DESCRIPTIONS_FILE, lambda path: path.write_text(descriptions.table()))
         cluster_composition(descriptions.counts, CATEGORIES, folder / COMPOSITION_FILE)
-    else:  # those of an earlier run would describe other clusters
-        for name in (DESCRIPTIONS_FILE, COMPOSITION_FILE):
-            (folder / name).unlink(missing_ok=True)
-    sheet = captioned_sheet(
-        [_shrunk(images[number]) for number in clustering.medoids.tolist()],
-        captions,
-        columns=min(MEDOID_COLUMNS, len(captions)),
-        title="the face nearest to each centroid; cluster: faces",
-    )
-    write_atomically(folder / MEDOIDS_FILE, lambda path: path.write_bytes(sheet))
+    sheet = member_sheet(faces, sizes, most_columns=MEDOID_COLUMNS)
+    write_atomically(folder / MEDOIDS_FILE, lambda path: save_for_print(sheet, path))
     return hashlib.sha256(model).digest()
 
 
-def _label_table(clustering: Clustering, names: Sequence[str]) -> bytes:
-    labels = [WITHHELD_NAME if label == WITHHELD else label for label in clustering.labels.tolist()]
-    text = io.StringIO()
-    csv.writer(text, lineterminator="\n").writerows(
-        [("file", "cluster"), *zip(map(without_formula, names), labels, strict=True)]
-    )
-    return text.getvalue().encode(errors="surrogateescape")
+def shown_images(clustering: Clustering) -> list[int]:
+    """Return the numbers of the images that the charts of a clustering show. No withheld image is among them."""
+    return [number for members in typical_members(clustering).values() for number in members]
+
+
+def write_labels(labels: NDArray[np.int64], names: Sequence[str], folder: Path) -> None:
+    """Write the table of each image's cluster into `folder`."""
+    cells = [WITHHELD_NAME if label == WITHHELD else label for label in labels.tolist()]
+    rows = [("file", "cluster"), *zip(map(without_formula, names), cells, strict=True)]
+    write_table(folder / LABELS_FILE, csv_text(rows))
+
+
+def write_table(path: Path, text: str) -> None:
+    """Write a table as UTF-8. A file name in another encoding keeps its bytes."""
+    write_atomically(path, lambda temporary: temporary.write_bytes(text.encode(errors="surrogateescape")))
+
+
+def _read_faces(images: NumberedImages, numbers: Sequence[int]) -> list[Pixels]:
+    faces = [_shrunk(images[numbers[0]])]
+    for number in numbers[1:]:
+        with suppress(KeyError):
+            faces.append(_shrunk(images[number]))
+    return faces
 
 
 def _shrunk(image: Pixels) -> Pixels:
-    """Shrink a large image to its size on the sheet, so that the images of all clusters fit into memory."""
-    return fit(Image.fromarray(image), FACE_SIDE) if max(image.shape[:2]) > FACE_SIDE else image
+    """Shrink a large image, so that the images of all clusters fit into memory."""
+    small = Image.fromarray(image)
+    small.thumbnail((PREVIEW_SIDE, PREVIEW_SIDE), Image.Resampling.BOX, reducing_gap=1)
+    return np.asarray(small)
 
 
-def write_umap(clustering: Clustering, folder: Path, *, seed: bytes) -> None:
-    """Write a scatter plot of the clusters in a UMAP embedding (McInnes et al. 2018).
+def write_umap(
+    clustering: Clustering, folder: Path, *, seed: bytes, images: NumberedImages | None = None
+) -> None:
+    """Write a map of the clusters in a UMAP embedding (McInnes et al. 2018). With `images`, it shows their faces.
 
     Raises:
         MissingPackageError: umap-learn is not installed.
     """
-    shown = _plotted_slice(clustering)
-    planar = _umap(np.asarray(clustering.points[shown]), derive_seed(seed, "facechain/umap") % 2**31)
-    cluster_scatter(planar, clustering.labels[shown], folder / UMAP_FILE, axes_names=("UMAP 1", "UMAP 2"))
+    plotted, medoids, sizes = _plotted_images(clustering), clustering.medoids.tolist(), clustering.sizes
+    planar = _umap(np.asarray(clustering.points[plotted]), derive_seed(seed, "facechain/umap") % 2**31)
+    faces = (
+        {} if images is None else {cluster: images[medoids[cluster]] for cluster in largest_clusters(sizes)}
+    )
+    on_map, names = (
+        _map_faces(clustering, plotted, planar, faces),
+        ("first UMAP dimension", "second UMAP dimension"),
+    )
+    cluster_scatter(planar, clustering.labels[plotted], folder / UMAP_FILE, on_map, sizes, axes_names=names)
+
+
+def _map_faces(
+    clustering: Clustering, plotted: NDArray[np.int64], planar: Floats, faces: Mapping[int, Pixels]
+) -> list[MapFace]:
+    """Give the clusters' representative `faces` their points. `planar` has those of the images `plotted`."""
+    rows = np.searchsorted(plotted, clustering.medoids)
+    return [
+        MapFace(cluster=cluster, point=tuple(planar[rows[cluster]]), pixels=pixels)
+        for cluster, pixels in faces.items()
+    ]
 
 
 def _umap(points: Floats, random_state: int) -> Floats:
@@ -126,5 +173,7 @@ def _umap(points: Floats, random_state: int) -> Floats:
         return np.asarray(embedding.fit_transform(points), dtype=np.float32)
 
 
-def _plotted_slice(clustering: Clustering) -> slice:
-    return slice(None, None, max(1, -(-len(clustering.labels) // SCATTER_POINTS_MAX)))
+def _plotted_images(clustering: Clustering) -> NDArray[np.int64]:
+    """Return the sorted numbers of the images on a map: evenly spaced ones, and the clusters' representatives."""
+    released = np.flatnonzero(clustering.labels != WITHHELD)
+    return np.union1d(released[:: max(1, -(-len(released) // SCATTER_POINTS_MAX))], clustering.medoids)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import hashlib
+from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_VALUE_BYTES
-from facechain.gan.provenance_records import StageRecord, make_record
+from facechain.gan.provenance_records import StageRecord, make_record, without_plain_digests
+from facechain.gan.result_folders import folder_stages
 
 from .clustering import Clustering, ClusteringOptions
 from .quality import measure_quality
@@ -42,6 +44,12 @@ def clustering_record(clustering: Clustering, options: ClusteringOptions, source
         **measure_quality(clustering, seed=model).to_json(),
     }
     return make_record(StageType.CLUSTERING, "mini-batch k-means", facts, source=source, artifact=model)
+
+
+def stages_before_clustering(images: Path) -> tuple[StageRecord, ...]:
+    """Return the records of how the images in a folder were made, without those of an earlier clustering."""
+    made = (stage for stage in folder_stages(images) if stage.stage_type is not StageType.CLUSTERING)
+    return without_plain_digests(tuple(made))
 
 
 def histogram(sizes: NDArray[np.int64]) -> str:

@@ -12,17 +12,19 @@ from PIL import Image
 from facechain.gan.data.datasets import ARRAY_SUFFIX, FaceSet, Pixels, open_array, open_dataset
 from facechain.gan.data.decode_image import decode_image
 from facechain.gan.data.face_framing import SAMPLE_IMAGES
+from facechain.gan.data.identities import people_remarks
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import list_files
 from facechain.gan.data.thumbnails import thumbnail
 from facechain.gan.errors import DatasetError
+from facechain.gan.result_folders import face_folder, is_chart
+from facechain.media.files.file_origin import origin_of_paths, origin_of_source
+from facechain.media.files.nested_archives import open_container
 
-from .clustering import Clustering, ClusteringOptions, cluster_features, cluster_images
+from .clustering import Clustering, ClusteringOptions, cluster_features, feature_rows
 from .face_attributes import FaceFeatures
-from .image_features import ClusterBy, open_features
-
-PREVIEW_SIDE = 256
-"""Images that are kept to recognise the framing or to be shown are shrunk to at most this many pixels a side."""
+from .image_features import ClusterBy, FeatureOptions, Features, Rows, open_features
+from .member_sheet import PREVIEW_SIDE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,19 +38,41 @@ class StoredImages:
         self, options: ClusteringOptions, *, seed: bytes, advance: Callable[[int], object] = lambda _: None
     ) -> Clustering:
         """Cluster the images. `advance` is called with 1 for each file whose face has been described."""
+        options.check_count(len(self.faces))
+        features = self.open_features(options)
+        return cluster_features(self.rows(features, advance), features, options=options, seed=seed)
+
+    def open_features(self, options: FeatureOptions) -> Features:
+        """Return the features that `options` ask for, in the form that suits these images."""
         if self.path.suffix == ARRAY_SUFFIX:
-            return cluster_images(self.faces.images, options=options, seed=seed)
+            return open_features(options, sample=self.faces.images)
         count = len(self.faces)
-        options.check_count(count)
         sample = range(0, count, -(-count // SAMPLE_IMAGES)) if options.by is ClusterBy.FACE else [0]
-        features = open_features(options, sample=list(self.previews(sample).values()))
+        return open_features(options, sample=list(self.previews(sample).values()))
+
+    def rows(self, features: Features, advance: Callable[[int], object] = lambda _: None) -> Rows:
+        """Return the features of all images. `advance` is called with 1 for each file whose face has been described."""
+        if self.path.suffix == ARRAY_SUFFIX:
+            return feature_rows(self.faces.images, features)
         if not isinstance(features, FaceFeatures):
-            return cluster_features(self.faces.images, features, options=options, seed=seed)
+            return self.faces.images
         rows = []
-        for _, image in self._read(range(count)):
+        for _, image in self._read(range(len(self.faces))):
             rows.append(features(image[None]))
             advance(1)
-        return cluster_features(np.concatenate(rows), features, options=options, seed=seed)
+        return np.concatenate(rows)
+
+    def real_face_folders(self) -> tuple[str, ...]:
+        """Return the folders among these images that are known to have real faces from `facechain crop`."""
+        if self.path.suffix == ARRAY_SUFFIX:
+            return origin_of_paths([self.path]).real_faces
+        with open_container(self.path) as source:
+            return origin_of_source(source, [self.path, *self._ends()]).real_faces
+
+    def _ends(self) -> list[Path]:
+        """Return one file of each folder, since records may lie above it, and every link, which may lead anywhere."""
+        files = [self.path / name for name in self.faces.names] if self.path.is_dir() else []
+        return [*{file.parent: file for file in files}.values(), *filter(Path.is_symlink, files)]
 
     def previews(self, numbers: Iterable[int]) -> dict[int, Pixels]:
         """Return the images with these numbers, at no more than `PREVIEW_SIDE` pixels a side."""
@@ -76,18 +100,24 @@ class StoredImages:
 def open_stored_images(path: Path, *, advance: Callable[[int], object] = lambda _: None) -> StoredImages:
     """List the images at `path`, without duplicate files. `advance` is called with 1 for each decoded file.
 
+    Of a batch folder, only the faces are taken. facechain's own charts are passed over wherever they are.
+
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded or differ in size.
     """
     if path.suffix == ARRAY_SUFFIX:
         return StoredImages(path=path, faces=open_array(path))
-    shrink = _Thumbnails()
+    path, shrink = face_folder(path), _Thumbnails()
 
     def count(_: int) -> None:
         shrink.sizes.append(shrink.last_size)
         advance(1)
 
-    faces = open_dataset(path, resolution=None, progress=count, cut=shrink)
+    faces = open_dataset(path, resolution=None, progress=count, cut=shrink, skip=is_chart)
+    for remark in people_remarks(
+        faces.identities, faces.people_source
+    ):  # clusters do not depend on who is who
+        faces.census.remarks.remove(remark)
     for name, (width, height) in zip(faces.names, shrink.sizes, strict=True):
         if (width, height) != shrink.sizes[0]:
             raise DatasetError(

@@ -7,7 +7,7 @@ A `FaceSet` has each distinct image once, in a fixed order, and records whom eac
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -181,12 +181,13 @@ def open_dataset(
     progress: Progress | None = None,
     cut: Cut | None = None,
     rules: ReadingRules = LATEST_RULES,
+    skip: Callable[[str], bool] = lambda _: False,
 ) -> FaceSet:
     """Decode a folder, zip archive or CelebA root into memory, resized to `resolution`.
 
     Duplicates are left out. Without a resolution the images keep their size, which must be the same for all.
     `cut` chooses the square that is used of each image; by default the central one. To read the data of an existing
-    training run, pass that run's `rules`.
+    training run, pass that run's `rules`. Files whose path `skip` accepts are left out.
 
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
@@ -199,7 +200,7 @@ def open_dataset(
     people = IdentityResolver(census, rules)
     intake = ImageLoader(resolution=resolution, census=census, cut=cut, progress=progress)
     for file in list_files(path, census, rules):
-        if not (intake.take(file) or people.take(file)):
+        if skip(file.path) or not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
     return FaceSet(
         images=intake.frames(path),

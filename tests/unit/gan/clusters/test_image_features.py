@@ -154,7 +154,7 @@ def test_the_command_lowers_its_default_and_describes_the_clusters_without_torch
     assert [row["sex"] for row in rows] == [row["sex"] for row in json.loads(done.stdout)["descriptions"]]
     assert (out / "cluster-descriptions.png").exists()
     assert output(capsys, *command)["feature_space"] == "pca-of-pixels"
-    assert not list(out.glob("cluster-descriptions.*"))
+    assert not (out / "cluster-descriptions.png").exists()
 
 
 def test_a_number_of_clusters_that_the_user_gave_is_not_lowered(faces, tmp_path, capsys):
@@ -170,7 +170,9 @@ def test_portraits_are_clustered_by_the_face_unless_the_user_chooses(faces, tmp_
         [make_record(StageType.GENERATION, "8 images", {"sampling": SAMPLING}, source=None)],
     )
     command = ("cluster", "--images", folder, "--out", str(tmp_path / "out"))
-    assert output(capsys, *command)["framing"] == "fairface"
+    result = output(capsys, *command)
+    assert result["framing"] == "fairface"
+    assert result["without_face"] is None, "no detector looked"
     assert output(capsys, *command, "--cluster-by", "pixels")["feature_space"] == "pca-of-pixels-at-32x32"
 
 
