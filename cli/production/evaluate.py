@@ -2,12 +2,12 @@
 
 import os
 from collections.abc import Callable
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-from click.core import ParameterSource
 
 from facechain.cli.common.generator_choice import generator_name_options, named_generator
 from facechain.cli.common.generator_options import (
@@ -22,17 +22,25 @@ from facechain.cli.common.options import (
     examples,
     file_option,
     folder_option,
+    is_default,
     json_option,
     path_option,
 )
 from facechain.cli.common.output import emit, say, say_warning
-from facechain.cli.common.progress import bars
+from facechain.cli.common.progress import bars, progress_bar
+from facechain.cli.errors import UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.evaluation import evaluation_lines
+from facechain.consensus.base.steps import Step
+
+from .next_steps import RunSteps, run_of, say_next
 
 if TYPE_CHECKING:
     from facechain.gan.data.datasets import FaceSet
+    from facechain.gan.device import Device
     from facechain.gan.faces.generation import AnyGenerator
-    from facechain.gan.metrics.evaluate import Evaluation
+    from facechain.gan.metrics.evaluate import Evaluation, EvaluationOptions
+    from facechain.gan.metrics.extractors import FeatureNetwork
 
 NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2", "inception-torchvision")
 
@@ -44,7 +52,7 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--generator", "--data", "--count", "--network", "--out", "--device"],
+        USUAL: ["--generator", "--images", "--data", "--count", "--network", "--out", "--device"],
         "Measurement": ["--distances", "--holdout-share", "--rounds", "--seed", "--beside"],
         "Weights": [
             "--checkpoint",
@@ -56,11 +64,19 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     },
     epilog=examples(
         "facechain evaluate --data faces.zip --count 5000",
+        "facechain evaluate --generator run --data faces.zip --out run",
+        "facechain evaluate --images batch --data faces.zip --out measured",
         "facechain evaluate --generator run/ --data faces.zip --count 2000 --network dinov2",
         "facechain evaluate --data faces.zip --count 2000 --network inception-torchvision",
     ),
 )
 @_generator_options
+@path_option(
+    "--images",
+    exists=True,
+    help="Measure a batch, a fetched set, or any folder or zip of synthetic faces instead of a generator. The result "
+    "is never registered.",
+)
 @path_option(
     "--data",
     exists=True,
@@ -72,7 +88,7 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     "--count",
     type=click.IntRange(10),
     default=5_000,
-    help="Number of faces to generate, and of real faces to compare them with.",
+    help="Number of faces to generate or to take from --images, and the most real faces to compare them with.",
 )
 @click.option(
     "--network",
@@ -116,7 +132,10 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     help="Output folder of an earlier evaluation of this generator. Any figures that are not measured again are "
     "carried over.",
 )
-@path_option("--out", help="Folder for evaluation.json and its charts.")
+@path_option(
+    "--out",
+    help="Folder for evaluation.json and its charts. Only an evaluation in the generator's own run folder is registered with its next batch.",
+)
 @resnet_weights_option
 @folder_option(
     "--dinov2-weights",
@@ -125,6 +144,9 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     "from huggingface.co]",
 )
 @device_option
+@click.option(
+    "--verbose", "-v", is_flag=True, help="Show every figure, including pixel statistics and speed."
+)
 @json_option
 def evaluate(
     *,
@@ -145,55 +167,222 @@ def evaluate(
     device: str,
     as_json: bool,
     torchvision_weights: Path | None = None,
+    images: Path | None = None,
+    verbose: bool = False,
 ) -> None:
-    """Measure the quality of a generator against held-out people.
+    """Measure the quality of a generator, or of finished images, against held-out people.
 
     The command compares generated faces with photographs of people who were left out of training. For each
-    chosen feature network, such as Inception, it reports distances, precision and recall. It also reports
-    pixel statistics, speed and, if the run folder has the training state, the discriminator's accuracy. The
-    same figures for real training faces are printed for comparison.
+    chosen feature network, such as Inception, it reports distances, precision and recall, beside the same figures for
+    real training faces. With --verbose, it also shows pixel statistics, speed and, if the run folder has the training
+    state, the discriminator's accuracy.
     """
     from facechain.gan.device import open_device
-    from facechain.gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator, rules_of_generator
-    from facechain.gan.faces.training_framing import framed_as_in_training
-    from facechain.gan.metrics import evaluate as evaluation
+    from facechain.gan.faces.load_generator import DEFAULT_GENERATOR
+    from facechain.gan.metrics.evaluate import EvaluationOptions
     from facechain.gan.metrics.extractors import open_network
-    from facechain.gan.metrics.merge_evaluations import check_out_folder, join_earlier, read_earlier
-    from facechain.gan.provenance_records import extend, write_stages
-    from facechain.media.dataset.layout import STAGE_FILE
+    from facechain.gan.metrics.merge_evaluations import read_earlier
 
+    source = named_generator(generator, checkpoint)
+    if images is not None:
+        _check_options_for_images(has_generator=source is not None, beside=beside, out=out)
     earlier = None if beside is None else read_earlier(beside)
-    asked = dict.fromkeys(names) if distances else ()
     files = {
         "inception_weights": inception_weights,
         "resnet_weights": resnet_weights,
         "dinov2_weights": dinov2_weights,
+        "torchvision_weights": torchvision_weights,
     }
     where = open_device(device, bf16=False)
-    networks = [
-        open_network(name, **files, torchvision_weights=torchvision_weights, device=where.torch_device)
-        for name in asked
-    ]
-    loaded, stages = open_any_generator(named_generator(generator, checkpoint) or DEFAULT_GENERATOR)
+    asked = dict.fromkeys(names) if distances else ()
+    request = _Request(
+        data=data,
+        networks=[open_network(name, **files, device=where.torch_device) for name in asked],
+        options=EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share),
+        device=where,
+        device_option=device,
+        out=out,
+        as_json=as_json,
+        verbose=verbose,
+    )
+    if images is None:
+        _evaluate_generator(source or DEFAULT_GENERATOR, request, earlier)
+    else:
+        _evaluate_images(images, request)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Request:
+    """The options that an evaluation of a generator shares with one of images."""
+
+    data: Path
+    networks: "list[FeatureNetwork]"
+    options: "EvaluationOptions"
+    device: "Device"
+    device_option: str
+    out: Path | None
+    as_json: bool
+    verbose: bool
+
+    def show(self, result: "Evaluation", subject: str) -> None:
+        lines = evaluation_lines(result, subject, verbose=self.verbose)
+        emit(result.to_json(), as_json=self.as_json, lines=lines)
+
+
+def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str, Any] | None) -> None:
+    from facechain.gan.faces.load_generator import open_any_generator, rules_of_generator
+    from facechain.gan.faces.training_framing import framed_as_in_training
+    from facechain.gan.metrics import evaluate as evaluation
+    from facechain.gan.metrics.merge_evaluations import check_out_folder, join_earlier
+    from facechain.gan.provenance_records import extend, write_stages
+    from facechain.gan.training.collapse import Distinctness
+    from facechain.gan.training.run_verdict import FEW_FACES
+    from facechain.media.dataset.layout import STAGE_FILE
+
+    data, out, (loaded, stages) = request.data, request.out, open_any_generator(source)
     if out is not None:
         check_out_folder(out, loaded)
-    faces = load_faces(data, loaded.width, people=loaded.people, rules=rules_of_generator(loaded))
-    holdout_share = _held_out_share(loaded, faces, holdout_share, earlier)
-    faces = framed_as_in_training(data, faces, loaded, stages)
-    options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
+    as_read = load_faces(data, loaded.width, people=loaded.people, rules=rules_of_generator(loaded))
+    share = _held_out_share(loaded, as_read, request.options.holdout_share, earlier)
+    faces = framed_as_in_training(data, as_read, loaded, stages)
     with bars() as report:
         result = evaluation.evaluate(
-            loaded, faces, networks, options=options, device=where, on_progress=report, open_secret=_secret
+            loaded,
+            faces,
+            request.networks,
+            options=replace(request.options, holdout_share=share),
+            device=request.device,
+            on_progress=report,
+            open_secret=_secret,
         )
-    if warning := evaluation.framing_warning(result.generated, loaded, faces):
-        say_warning(warning)
     if earlier is not None:
         result = join_earlier(result, earlier, on_warning=say_warning)
     if out is not None:
         document = evaluation.write_evaluation(result, out)
         write_stages(out, extend(stages, evaluation.evaluation_record(result, document, stages)))
+    request.show(result, f"the generator {source} (SHA-256 {loaded.digest.hex()[:12]})")
+    if warning := evaluation.framing_warning(result.generated, loaded, faces):
+        say_warning(warning)
+    if Distinctness.of(result.generated).is_low(Distinctness.of(result.unseen)):
+        say_warning(FEW_FACES)
+    if out is not None:
         say(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}")
-    emit(result.to_json(), as_json=as_json, lines=_lines(result))
+    say(_registration(source, loaded, out))
+    _say_next_step(source, loaded, as_read, request)
+
+
+def _registration(source: str | Path, loaded: "AnyGenerator", out: Path | None) -> str:
+    """Say whether an evaluation in `out` will be registered, and if not, how to get one that is."""
+    from facechain.gan.faces.load_generator import file_format
+    from facechain.gan.metrics.merge_evaluations import is_registered_from
+    from facechain.gan.training.training_data import TrainingData
+    from facechain.media.built_in_generators import built_in_generator
+
+    is_private, folder = TrainingData.of(loaded).is_private, loaded.path.parent
+    caution = "Its figures come from real faces" + (", and ε does not cover them" if is_private else "")
+    if out is not None and is_registered_from(out, loaded):
+        generator = source if out.resolve() == folder.resolve() else out
+        return f"this evaluation will be registered with the next batch of {generator}. {caution}"
+    start = f"this evaluation of {source} will not be registered"
+    if built_in_generator(loaded.digest) and not Path(source).exists():
+        return f"{start}, because a built-in generator's batches have only the records that come with it"
+    if loaded.path.stem != "generator":
+        return (
+            f"{start}. To register one, save the file as generator.{file_format(loaded)} in a folder of its own, and "
+            "pass that folder to both --generator and --out"
+        )
+    if is_private:  # a command would invite it
+        return f"{start}. {caution}. If you accept that, --out {folder} registers one with the next batch"
+    return Step(f"{start}. To register one with the next batch, ", changed_command({"--out": str(folder)}))
+
+
+def _say_next_step(source: str | Path, loaded: "AnyGenerator", faces: "FaceSet", request: _Request) -> None:
+    from facechain.consensus.enums_and_permissions import StageType
+    from facechain.gan.faces.load_generator import BUILT_IN, records_of
+    from facechain.gan.provenance_records import find_label
+    from facechain.gan.report.run_commands import RunCommands, unused_path
+    from facechain.gan.training.training_data import TrainingData
+
+    known, run = TrainingData.of(loaded), run_of(loaded)
+    is_built_in = isinstance(source, str) and source in BUILT_IN
+    commands = RunCommands(
+        generator=source if is_built_in else run or Path(source),
+        data=None if known.is_other(faces) else request.data,
+        is_private=known.is_private,
+        device=request.device_option,
+    )
+    out = unused_path(commands.sibling("-batch"))
+    if is_built_in:
+        say_next(Step("to make a batch, run ", commands.produce(out, None)))
+    elif commands.data is None:
+        say_next(
+            Step("to make a filtered batch, run ", commands.produce(out), " with the training data as FACES")
+        )
+    else:
+        steps = RunSteps.of(commands, faces, people=loaded.people, holdout_share=known.holdout_share or 0)
+        needs_report = run is not None and find_label(records_of(loaded), StageType.PRIVACY) is None
+        steps.say_next(steps.privacy_report() if needs_report else steps.batch())
+
+
+def _check_options_for_images(*, has_generator: bool, beside: Path | None, out: Path | None) -> None:
+    from facechain.gan.metrics.evaluate_images import check_unregistered_folder
+
+    if has_generator:
+        raise UsageError("--images and --generator cannot be used together", advice="use only one of them")
+    if beside is not None:
+        raise UsageError(
+            "--beside merges evaluations of one generator, so it cannot be used with --images",
+            advice="leave it out, and repeat --network to measure with several networks",
+        )
+    if out is not None:
+        check_unregistered_folder(out)
+
+
+def _evaluate_images(images: Path, request: _Request) -> None:
+    from facechain.gan.data.framing_check import framing_difference
+    from facechain.gan.metrics.evaluate import REPORT_FILE, warning_of_framing, write_evaluation
+    from facechain.gan.metrics.evaluate_images import ImageSample, evaluate_images
+    from facechain.gan.report.run_commands import command, unused_path
+
+    options = request.options
+    with progress_bar(None, "decode") as advance:
+        sample = ImageSample.open(images, options.count, advance)
+    faces = sample.framed_alike(request.data, load_faces(request.data, sample.side))
+    if (share := sample.holdout_share(faces)) is not None:
+        asked = None if is_default("holdout_share") else options.holdout_share
+        options = replace(options, holdout_share=min(share, share if asked is None else asked))
+        _warn_if_lowered(asked, options.holdout_share)
+    with bars() as report:
+        result = evaluate_images(
+            sample,
+            faces,
+            request.networks,
+            options=options,
+            device=request.device,
+            on_progress=report,
+            open_secret=_secret,
+        )
+    if request.out is not None:
+        write_evaluation(result, request.out)
+    request.show(
+        result, f"the {sample.available:,} images in {images}, at {sample.side}x{sample.side} pixels"
+    )
+    if warning := warning_of_framing(framing_difference([faces.images], sample.images)):
+        say_warning(warning)
+    if share is None:
+        say("facechain cannot tell whether the generator of these images was trained on the held-out people")
+    if request.out is not None:
+        say(f"written: {request.out / REPORT_FILE}")
+    say(
+        "an evaluation of images is never registered. To register one, evaluate their generator with --generator"
+    )
+    out = unused_path(Path(f"{images.resolve().stem}-clusters"))
+    say_next(
+        Step(
+            "to see what kinds of faces the set has, run ",
+            command("cluster", "--images", images, "--out", out),
+        )
+    )
 
 
 def _secret() -> bytes:
@@ -216,49 +405,18 @@ def _held_out_share(
     from facechain.gan.metrics.merge_evaluations import earlier_share
     from facechain.gan.training.training_data import TrainingData
 
-    source = click.get_current_context().get_parameter_source("holdout_share")
-    asked = None if source is ParameterSource.DEFAULT else share
+    asked = None if is_default("holdout_share") else share
     limit = partial(TrainingData.of(loaded).share_to_hold_out, faces, default=share)
     if asked is None and earlier is not None:
         asked = earlier_share(earlier, limit)
     chosen = limit(asked)
+    _warn_if_lowered(asked, chosen)
+    return chosen
+
+
+def _warn_if_lowered(asked: float | None, chosen: float) -> None:
     if asked is not None and chosen != asked:
         say_warning(
             f"--holdout-share was lowered to the run's value of {chosen:g}, because the generator was "
             "trained on everyone else"
         )
-    return chosen
-
-
-def _lines(result: "Evaluation") -> list[str]:
-    lines = []
-    for measure in result.measures:
-        interval = f" [{measure.low:.4g}, {measure.high:.4g}]" if measure.low is not None else ""
-        against = f" against {measure.right}" if measure.right else ""
-        stamp = f"  ({measure.stamp})" if measure.stamp else ""
-        lines.append(f"{measure.name:<34} {measure.value:>10.4g}{interval}  {measure.left}{against}{stamp}")
-    if any(measure.name.endswith("_inception_torchvision") for measure in result.measures):
-        lines.append(
-            "fd_inception_torchvision and is_inception_torchvision are the FID and the Inception score "
-            "with torchvision's weights. Published figures usually use TensorFlow's weights, so they will "
-            "differ from these."
-        )
-    if result.judgement is not None:
-        matrix = result.judgement
-        lines.append(
-            f"discriminator: {matrix.true_real} of {matrix.true_real + matrix.false_fake} held-out faces "
-            f"and {matrix.true_fake} of {matrix.true_fake + matrix.false_real} fakes recognised at "
-            f"{matrix.threshold_method}, area {matrix.auc:.3f} [{matrix.auc_interval[0]:.3f}, "
-            f"{matrix.auc_interval[1]:.3f}]"
-        )
-    codec = result.codec
-    lines.append(
-        f"PNG {codec.png_encode_ms:g} ms to encode and {codec.png_decode_ms:g} ms to decode, commitment "
-        f"{codec.commit_ms:g} ms, {codec.png_bytes} bytes per image"
-    )
-    lines += [
-        f"speed at batch size {item.batch}: {item.images_per_second:g} images/s, {item.latency_ms:g} ms per "
-        "call"
-        for item in result.speed
-    ]
-    return lines

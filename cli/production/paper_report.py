@@ -9,10 +9,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.generator_options import load_faces, show
+from facechain.cli.common.generator_options import load_faces
 from facechain.cli.common.options import examples, file_option, folder_option, json_option, path_option
+from facechain.cli.common.output import emit, facts
 from facechain.cli.common.path_types import PathType
-from facechain.cli.errors import UsageError
+from facechain.cli.common.unused_names import unused_name
+from facechain.cli.errors import UsageError, changed_command
+from facechain.consensus.base.steps import Step
+
+from .next_steps import say_next
 
 if TYPE_CHECKING:
     from facechain.gan.data.datasets import Pixels
@@ -85,12 +90,16 @@ def report(
     For anything that was not measured, the page shows the command that measures it.
     """
     from facechain.gan.report.collect import Sources, find_run, gather
+    from facechain.gan.report.missing_parts import first_command_of
     from facechain.gan.report.page import render
     from facechain.media.files.atomic_write import write_atomically
 
     run = find_run(run)
     if out is None and DEFAULT_OUT.exists():
-        raise UsageError(f"{DEFAULT_OUT} already exists", advice="specify the output file with --out")
+        raise UsageError(
+            f"{DEFAULT_OUT} already exists",
+            advice=changed_command({"--out": unused_name(DEFAULT_OUT.stem, DEFAULT_OUT.suffix)}),
+        )
     out = out or DEFAULT_OUT
     sources = Sources(
         run=run,
@@ -101,14 +110,19 @@ def report(
         real=None if faces is None else _held_out_faces(run, faces),
         mined=mine_blocks(mining_blocks) if mining_blocks else None,
         watts=watts,
+        faces=faces,
+        out=out,
     )
     gathered = gather(sources)
     page = render(gathered).encode()
     write_atomically(out, lambda path: path.write_bytes(page))
-    show(
-        {"report": str(out), "bytes": len(page), "missing": list(gathered.missing)},
-        as_json=as_json,
-    )
+    missing = [Step(line) for line in gathered.missing]
+    rows = [("report", out), ("bytes", len(page)), *(("missing", line) for line in missing)]
+    emit({"report": str(out), "bytes": len(page), "missing": missing}, as_json=as_json, lines=facts(rows))
+    if first := next((step for step in missing if step.commands), None):
+        say_next(Step("add ", first_command_of(first)))
+    else:
+        say_next(f"open {out} in a browser")
 
 
 def _held_out_faces(run: Path, faces: Path) -> "Pixels":

@@ -18,17 +18,17 @@ from facechain.cli.common.options import (
     json_option,
     path_option,
 )
-from facechain.cli.common.output import columns, emit, facts, say, say_warning
+from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.privacy_report import privacy_lines
 
+from .next_steps import RunSteps
 from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
     from facechain.gan.model.config import TrainingConfig
-    from facechain.gan.privacy.attack_metrics import Attack, OperatingPoint
-    from facechain.gan.privacy.report import PrivacyReport
     from facechain.node.settings.data_dir import DataDir
 
 UNITS = ("image", "identity")
@@ -183,6 +183,7 @@ def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "Tr
 )
 @device_option
 @data_dir_option
+@click.option("--verbose", "-v", is_flag=True, help="Show every attack and every measurement.")
 @json_option
 def privacy_report(
     *,
@@ -199,6 +200,7 @@ def privacy_report(
     device: str,
     data_dir: "DataDir",
     as_json: bool,
+    verbose: bool = False,
 ) -> None:
     """Test whether a generator or a set reveals real people.
 
@@ -222,12 +224,14 @@ def privacy_report(
             sheet=sheet or default_sheet(data_dir, run),
             folders_are_people=folders_are_people,
             as_json=as_json,
+            verbose=verbose,
         )
         return
     from facechain.gan.device import open_device
     from facechain.gan.faces.load_generator import rules_of_generator
     from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
     from facechain.gan.privacy.report import ReportOptions, data_of_run, report_on
+    from facechain.gan.report.run_commands import RunCommands
 
     about = data_of_run(run)
     loaded = load_generator(run / GENERATOR_FILE)
@@ -244,9 +248,14 @@ def privacy_report(
         options=options,
         on_step=lambda step: say(f"{step} …"),
     )
-    emit(report.to_json(), as_json=as_json, lines=_lines(report))
+    emit(report.to_json(), as_json=as_json, lines=privacy_lines(report, verbose=verbose))
     for warning in report.warnings:
         say_warning(warning)
+    commands = RunCommands(generator=run, data=data, is_private=bool(report.guarantee), device=device)
+    steps = RunSteps.of(
+        commands, faces, people=loaded.config.people, holdout_share=float(about["heldout_share"])
+    )
+    steps.say_next(steps.batch())
 
 
 def _check_mode(path: Path, *, is_set: bool) -> None:
@@ -272,75 +281,3 @@ def _has_images(folder: Path) -> bool:
     from facechain.media.formats.identification import SUFFIXES
 
     return any(file.suffix.lower() in SUFFIXES for file in folder.rglob("*"))
-
-
-def _lines(report: "PrivacyReport") -> list[str]:
-    nearer = report.measured["nearer_to_training_than_to_held_out"]
-    copies = f'Copying shows up in "nearer to training", which is {nearer:.2f} here (0.5 is chance, 1 is pure copying).'
-    if report.framing_warning is not None:
-        copies = 'The generated faces are framed differently from the training data, so "nearer to training" means nothing.'
-    elif not report.tests_copying:
-        copies = 'The generated faces are so alike that "nearer to training" means nothing. Look for copies on the sheet.'
-    return [
-        f"guarantee: {report.statement}",
-        *(f"  {line}" for line in facts(report.guarantee.items())),
-        "",
-        "membership inference (0.5 is guessing; 95% confidence intervals)",
-        *columns(
-            ("attack", "unit", "members", "others", "AUC", "interval", "TPR at 0.1% FPR", "TPR at 1% FPR"),
-            [*(_row(attack) for attack in report.attacks), *_guarantee_row(report)],
-        ),
-        report.outcome,
-        "",
-        f"With this many generated images, a generator that only copies its training images may get an AUC as low as {report.copier_auc:.2f}.",
-        copies,
-        *_verifier_lines(report),
-        "",
-        *facts((key.replace("_", " "), value) for key, value in report.measured.items()),
-        *(f"not measured: {line}" for line in report.missing),
-        "",
-        f"sheet for the operator only: {report.sheet}",
-        f"record: {report.stage}",
-    ]
-
-
-def _verifier_lines(report: "PrivacyReport") -> list[str]:
-    measured = report.measured
-    if "verifier" not in measured:
-        return []
-    return [
-        "",
-        (
-            f"A face verifier accepts {measured['verifier_accepts_generated']:.1%} of the generated faces as "
-            "someone in the training data,"
-        ),
-        f"and {measured['verifier_accepts_strangers']:.1%} of the real faces of people who are not in it.",
-    ]
-
-
-def _row(attack: "Attack") -> tuple[str, ...]:
-    return (
-        attack.name,
-        attack.unit,
-        f"{attack.members:,}",
-        f"{attack.non_members:,}",
-        f"{attack.auc:.3f}",
-        f"{attack.low:.3f} to {attack.high:.3f}",
-        *(_operating(point) for point in attack.points),
-    )
-
-
-def _guarantee_row(report: "PrivacyReport") -> list[tuple[str, ...]]:
-    """Return a table row with the highest success rates that differential privacy allows any attack on the generator.
-
-    The row is returned in a list, which is empty if the generator was trained without differential privacy.
-    """
-    cells = [f"at most {share:.2%}" for share in report.bounds.values()]
-    name = f"any attack, by the guarantee per {report.guarantee.get('dp_unit')}"
-    return [(name, "", "", "", "", "", *cells)] if cells else []
-
-
-def _operating(point: "OperatingPoint") -> str:
-    if point.true_positive_rate is None:
-        return point.note
-    return f"{point.true_positive_rate:.2%}" + (f" ({point.note})" if point.note else "")

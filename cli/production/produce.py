@@ -29,6 +29,7 @@ from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.node.base.interpreter_tuning import tuned_interpreter
 from facechain.node.settings.data_dir import known_network
 
+from .next_steps import say_after_batch
 from .produce_options import SECTIONS, ProducerOptions, check_options, produce_options
 from .produce_output import print_batch, print_warnings, say_seed_file
 from .produce_progress import moving_bars
@@ -132,6 +133,8 @@ def produce(
         print_batch(producer, batch, receipt, warnings, cluster_sizes=sizes, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
+    if not (submit or producer.source.real_faces):
+        say_after_batch(out, producer.source.generator)
 
 
 def _check_plan(

@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING
 from facechain.cli.common.generator_options import report_ingest_statistics
 from facechain.cli.common.output import columns, emit, facts, say, say_warning
 from facechain.cli.common.progress import bars
+from facechain.consensus.base.steps import Step
+
+from .next_steps import say_next
 
 if TYPE_CHECKING:
     from facechain.gan.privacy.set_people import Separation
@@ -34,9 +37,11 @@ def check_set(
     sheet: Path,
     folders_are_people: bool | None,
     as_json: bool,
+    verbose: bool = False,
 ) -> None:
     """Compare the set `images` with the real faces `data`, and print the report."""
     from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
+    from facechain.gan.report.run_commands import command
 
     folder = open_set(images, data, sheet, folders_are_people=folders_are_people)
     for remark in folder.statistics.remarks:
@@ -52,12 +57,23 @@ def check_set(
         )
         report_ingest_statistics(data.name, real.census)
         report = report_on_set(folder, real, sheet, progress)
-    emit(report.to_json(), as_json=as_json, lines=_lines(report))
+    emit(report.to_json(), as_json=as_json, lines=_lines(report, verbose=verbose))
     for warning in report.warnings:
         say_warning(warning)
+    if report.matches or not report.is_reliable:
+        say_next(
+            f"look at the closest pairs in {report.sheet}, and remove the images that show a real person"
+        )
+    else:
+        say_next(
+            Step(
+                "to see what registering the set would publish, run ",
+                command("submit", "--batch", images, "--dry-run"),
+            )
+        )
 
 
-def _lines(report: "SetReport") -> list[str]:
+def _lines(report: "SetReport", *, verbose: bool) -> list[str]:
     rows = [
         (
             pair.image,
@@ -72,25 +88,24 @@ def _lines(report: "SetReport") -> list[str]:
         ("other real people who match by chance", report.strangers, report.strangers_interval),
     )
     method = report.method
+    details = (
+        ("real images", f"{method['references']:,}"),
+        ("threshold", f"{method['threshold']:.3f}"),
+        ("recogniser's SHA-256", method["recognizer_sha256"]),
+        ("recogniser's input", method["recognizer_input"]),
+    )
     return [
+        f"VERDICT: {_verdict(report)}",
+        "",
         *([*columns(("image", "real image", "matched by", "similarity"), rows), ""] if rows else []),
         *(f"not checked: {reason}" for reason in report.unreadable.values()),
         *facts(
             (name, f"{_share(share)}; 95% interval {low:.1%} to {high:.1%}")
             for name, share, (low, high) in shares
         ),
-        _verdict(report),
         *(_people_lines(report.people) if report.people else []),
         "",
-        *facts(
-            (
-                ("real images", f"{method['references']:,}"),
-                ("threshold", f"{method['threshold']:.3f}"),
-                ("recogniser's SHA-256", method["recognizer_sha256"]),
-                ("recogniser's input", method["recognizer_input"]),
-                ("sheet for the operator only", report.sheet),
-            )
-        ),
+        *facts((*(details if verbose else ()), ("sheet for the operator only", report.sheet))),
     ]
 
 
@@ -103,7 +118,7 @@ def _verdict(report: "SetReport") -> str:
         return f"{found}The comparison was unreliable, so the set may show more real people than were found."
     if copies:
         return f"The set has copies of real images ({copies:,}). Its share of matches is not clearly above chance."
-    return "That is not clearly above chance. A single match may still be real, so look at the sheet."
+    return "The set's share of matches is not clearly above chance. A single match may still be real, so look at the sheet."
 
 
 def _people_lines(people: "PeopleReport") -> list[str]:

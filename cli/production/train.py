@@ -39,6 +39,7 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.training_result import training_lines
 
+from .next_steps import RunSteps
 from .privacy_report import dp_options, made_private, with_privacy
 from .training_advice import (
     TrainingAdvice,
@@ -480,6 +481,7 @@ def _finish(
         **distances,
         "variety": verdict.variety,
         "variety_is_low": not verdict.is_varied,
+        "has_few_faces": verdict.has_few_faces,
         "losses_settled": verdict.has_settled,
         "warnings": list(dict.fromkeys((*announced, *person.warnings))),
     }
@@ -489,16 +491,30 @@ def _finish(
         if warning not in announced:
             say_warning(warning)
     if result.finished:
-        _say_verdict(verdict, advice)
+        _say_verdict(verdict, advice, run, faces)
     return result.finished
 
 
-def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice) -> None:
+def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice, run: "TrainingRun", faces: "FaceSet") -> None:
     """Print the verdict on a finished training run, and the commands that the user can run next."""
+    from facechain.gan.report.run_commands import RunCommands
+    from facechain.gan.training.run_verdict import FEW_FACES
+
     (say if verdict.is_varied else say_warning)(verdict.describe_variety())
     say(verdict.describe_losses())
-    for step in filter(None, (advice.generate(), advice.train_further())):
-        say(step)
+    generator, further = advice.out, advice.train_further()
+    if verdict.has_few_faces:
+        say_warning(FEW_FACES)
+        generator, further = advice.after_few_faces()
+    if further:
+        say(further)
+    commands = RunCommands(
+        generator=generator, data=advice.data, is_private=run.config.privacy.active, device=advice.device
+    )
+    steps = RunSteps.of(commands, faces, people=run.config.people, holdout_share=run.holdout_share)
+    if steps.evaluation() != steps.batch():
+        say(steps.batch())
+    steps.say_next(steps.evaluation())
 
 
 def _report_ignored_options(

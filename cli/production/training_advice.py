@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import os
 import re
 from contextlib import contextmanager
@@ -100,11 +99,22 @@ class TrainingAdvice:
         plan = after_end(self.out, self.config)
         return None if plan is None else Step("to train further, ", self._run(plan))
 
-    def generate(self) -> str:
-        """Return advice with a command that generates faces from the trained generator."""
-        faces = _unused(self._named_out.with_name(f"{self._named_out.name}-faces"))
-        words = ["generate", "--generator", _as_path(self.out), "--count", "64", "--out", str(faces)]
-        return Step("to make faces, run ", Command(join_words(["facechain", *words])))
+    def after_few_faces(self) -> tuple[Path, str]:
+        """Return the folder of the best generator of a finished run that draws only a few faces, and advice."""
+        from facechain.gan.model.config import Family
+        from facechain.gan.training import next_run
+
+        checkpoint = next_run.last_distinct_checkpoint(self.out, self.config)
+        if checkpoint is not None and self.config.generator.family is not Family.PORTRAIT:
+            return checkpoint, f"the checkpoint {checkpoint} draws distinct faces, so use it as the generator"
+        is_young = checkpoint is None and next_run.is_too_young(self.config, self.config.total_images)
+        if is_young and (plan := next_run.after_end(self.out, self.config)):
+            return self.out, Step("the run was very short. To train further in a new run, ", self._run(plan))
+        plan = next_run.after_few_faces(self.out, self.config)
+        step = Step(
+            "start a new run", "; its ε adds up with that of this run" if self.config.privacy.active else ""
+        )
+        return self.out, Step(step, ": ", self._run(plan))
 
     def _restart(self, plan: NextRun, how: str) -> str:
         from facechain.gan.model.checkpoints import newest_state
@@ -130,12 +140,13 @@ class TrainingAdvice:
     def _command(self, plan: NextRun) -> str:
         from facechain.gan.data.identities import PeopleRule
         from facechain.gan.model.checkpoints import newest_state
+        from facechain.gan.report.run_commands import generator_argument, unused_path
         from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
 
         config = plan.config
-        out = self.out if newest_state(self.out) is None else _unused(self._named_out)
+        out = self.out if newest_state(self.out) is None else unused_path(self._named_out)
         words = ["train", "--data", str(self.data), "--out", str(out), "--preset", config.preset]
-        for name in self._original_start() if plan.start is None else (_as_path(plan.start),):
+        for name in self._original_start() if plan.start is None else (generator_argument(plan.start),):
             words += ["--from", name]
         words += ["--images", str(config.total_images)]
         for option, value, default in (
@@ -236,17 +247,3 @@ def _lack_of_memory(error: BaseException | None) -> str | None:
     if isinstance(error, MemoryError) or re.search("DefaultCPUAllocator|bad_alloc", str(error)):
         return "this machine is out of memory"
     return None
-
-
-def _unused(folder: Path) -> Path:
-    """Return a path that does not exist yet: `folder`, or `folder` with a suffix such as `-2`."""
-    numbered = (folder.with_name(f"{folder.name}-{number}") for number in itertools.count(2))
-    return next(path for path in itertools.chain((folder,), numbered) if not path.exists())
-
-
-def _as_path(folder: Path) -> str:
-    """Return the folder's path, prefixed with `./` if it is also the name of a built-in generator."""
-    from facechain.gan.faces.load_generator import BUILT_IN
-    from facechain.gan.training.starting_weights import EMBEDDED
-
-    return f"./{folder}" if str(folder) in {*BUILT_IN, EMBEDDED} else str(folder)

@@ -32,7 +32,7 @@ from facechain.media.files.synced import make_folders
 from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
 from .evaluated_faces import SALT_ID, EvaluatedFaces, secret_of_this_process
 from .extractors import FeatureNetwork
-from .feature_metrics import Sample, compare, inception_score
+from .feature_metrics import Sample, compare, inception_scores
 from .pixel_statistics import compare_pairs, compare_statistics
 from .png_timing import CodecTimes, measure_codec
 from .record_run_quality import evenly_spaced
@@ -58,6 +58,11 @@ RECORDED_METRICS = (
     "coverage",
 )
 """The name prefixes of the metrics that are included in an evaluation's provenance record."""
+REAL_FACES = "real_faces"
+TRAINING_FACES = "baseline_faces"
+"""The fields with the number of held-out faces, and of the training faces that were compared with them too."""
+GENERATED, HELD_OUT, TRAINING = "generated", "held-out people", "training faces"
+"""The names of the three sets of images, with which a metric's `left` and `right` begin."""
 SPLIT = "held-out people, share "
 """In `evaluation.json`, the field `split` has this text and then the share."""
 NO_DISCRIMINATOR = "no training state beside the generator"
@@ -134,17 +139,14 @@ def evaluate(
     data, asked = TrainingData.of(loaded), options.holdout_share
     if asked == DEFAULT_HOLDOUT_SHARE:
         options = replace(options, holdout_share=data.share_to_hold_out(faces, asked, default=asked))
-    training, held_out = _split(faces, loaded, options)
-    unseen, seen = _at_most(held_out.images, options.count), _at_most(training.images, options.count)
+    _check_size(faces, loaded)
+    unseen, seen = real_samples(faces.named_by(loaded.people), options)
     seed = hashlib.sha256(SEED_LABEL + options.seed.to_bytes(8, "big")).digest()
     renderer = open_renderer(loaded, device, seed=seed)
     generated = np.stack([pixels for _, pixels in renderer.render(range(options.count))])
-    measures: list[MetricResult] = []
-    for network in networks:
-        measures += _in_space(network, (generated, unseen, seen), options, on_progress)
-    measures += [*compare_statistics(generated, unseen), *compare_pairs(generated, unseen, seed=options.seed)]
+    measures = measure_images((generated, unseen, seen), networks, options, on_progress)
     names = EvaluatedFaces.of(faces, data, open_secret)
-    facts = _facts(loaded, names.public_name, options, device)
+    facts = _generator_facts(loaded) | sample_facts(names, options, device, unseen=unseen, seen=seen)
     if renderer.facts["device"] != device.torch_device.type:
         facts["generator_device"] = renderer.facts["device"]
     return Evaluation(
@@ -160,11 +162,35 @@ def evaluate(
     )
 
 
+def measure_images(
+    images: tuple[Pixels, Pixels, Pixels],
+    networks: Sequence[FeatureNetwork],
+    options: EvaluationOptions,
+    on_progress: OnProgress,
+) -> list[MetricResult]:
+    """Measure every metric that needs only the `images`: the generated, the held-out and the training faces."""
+    generated, unseen, _ = images
+    measures = [
+        measure for network in networks for measure in _in_space(network, images, options, on_progress)
+    ]
+    return [
+        *measures,
+        *compare_statistics(generated, unseen),
+        *compare_pairs(generated, unseen, seed=options.seed),
+    ]
+
+
 def framing_warning(generated: Pixels, loaded: AnyGenerator, faces: FaceSet) -> str | None:
     """Return a warning if the distances of an evaluation are mostly due to how the real `faces` are framed."""
     data = TrainingData.of(loaded)
     is_training_data = data.digest is not None and not data.is_other(faces)
-    difference = framing_difference([faces.images], generated, is_training_data=is_training_data)
+    return warning_of_framing(
+        framing_difference([faces.images], generated, is_training_data=is_training_data)
+    )
+
+
+def warning_of_framing(difference: str | None) -> str | None:
+    """Return the warning for what `framing_difference` found, or None if it found nothing."""
     return difference and (
         f"these figures may reflect the framing more than the quality of the faces: {difference}. Use real faces that "
         "are cropped like the generated ones. `facechain crop PHOTOS --out FACES` does that for the built-in generators"
@@ -196,6 +222,13 @@ def evaluation_record(
         for measure in reversed(evaluation.measures)
         if measure.name.startswith(RECORDED_METRICS)
     }
+    samples = {  # each network has its own, because `--beside` merges evaluations of different sizes
+        f"sample_of_{measure.name}": "; ".join(
+            filter(None, (f"{measure.left} against {measure.right}", measure.stamp))
+        )
+        for measure in reversed(evaluation.measures)
+        if measure.name.startswith(("fid", "fd_"))
+    }
     labels = {record.label for record in before}
     return StageRecord(
         label=next(
@@ -205,11 +238,11 @@ def evaluation_record(
         artifact=document,
         inputs=(model,) if model else (),
         name="evaluation",
-        details=make_details({**evaluation.facts, **distances}),
+        details=make_details({**evaluation.facts, **distances, **samples}),
     )
 
 
-def _split(faces: FaceSet, loaded: AnyGenerator, options: EvaluationOptions) -> tuple[FaceSet, FaceSet]:
+def _check_size(faces: FaceSet, loaded: AnyGenerator) -> None:
     side = loaded.width
     if loaded.height != side:
         raise CheckpointError(
@@ -219,7 +252,15 @@ def _split(faces: FaceSet, loaded: AnyGenerator, options: EvaluationOptions) -> 
         raise DatasetError(
             f"the faces do not match the generator's image size: {faces.resolution} pixels instead of {side}"
         ).with_values(expected=f"{side}x{side}", got=str(faces.resolution))
-    training, held_out = split_by_identity(faces.named_by(loaded.people), holdout_share=options.holdout_share)
+
+
+def real_samples(faces: FaceSet, options: EvaluationOptions) -> tuple[Pixels, Pixels]:
+    """Return the held-out faces and the training faces to compare, at most `options.count` of each.
+
+    Raises:
+        DatasetError: there are too few of either, or `options.count` is too small.
+    """
+    training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
     least = min(len(training), len(held_out), options.count)
     if least < LEAST_IMAGES:
         raise DatasetError(
@@ -229,7 +270,7 @@ def _split(faces: FaceSet, loaded: AnyGenerator, options: EvaluationOptions) -> 
             expected=f"at least {LEAST_IMAGES} generated, held-out and training faces",
             got=f"{options.count}, {len(held_out)} and {len(training)}",
         )
-    return training, held_out
+    return _at_most(held_out.images, options.count), _at_most(training.images, options.count)
 
 
 def _in_space(
@@ -246,7 +287,7 @@ def _in_space(
         done += count
         on_progress(network.name, done, total)
 
-    names = ("generated", "held-out people", "training faces")
+    names = (GENERATED, HELD_OUT, TRAINING)
     ours, unseen, seen = (
         Sample(name=name, features=network.features(part, advance))
         for name, part in zip(names, images, strict=True)
@@ -254,7 +295,7 @@ def _in_space(
     measures = compare(ours, unseen, network, seed=options.seed, rounds=options.rounds)
     measures += compare(seen, unseen, network, seed=options.seed, rounds=options.rounds)
     if ours.features.logits is not None:
-        measures += [inception_score(sample, network, seed=options.seed) for sample in (ours, unseen)]
+        measures += inception_scores((ours, unseen), network, seed=options.seed)
     return measures
 
 
@@ -284,16 +325,21 @@ def _judge(
     return evaluate_discriminator(on_real, on_fake, relativistic=config.loss.kind is LossKind.RPGAN)
 
 
-def _facts(
-    loaded: AnyGenerator, digest: str, options: EvaluationOptions, device: Device
-) -> dict[str, object]:
+def _generator_facts(loaded: AnyGenerator) -> dict[str, object]:
     training: dict[str, object] = {}
     if not isinstance(loaded, OnnxGenerator):
         training = {"images_seen": loaded.images_seen, "preset": loaded.config.preset}
+    return {"generator_sha256": loaded.digest.hex(), **training}
+
+
+def sample_facts(
+    faces: EvaluatedFaces, options: EvaluationOptions, device: Device, *, unseen: Pixels, seen: Pixels
+) -> dict[str, object]:
+    """Return the fields of `evaluation.json` that say which images were compared, and how many."""
     return {
-        "generator_sha256": loaded.digest.hex(),
-        **training,
-        DATA_DIGEST: digest,
+        DATA_DIGEST: faces.public_name,
+        REAL_FACES: len(unseen),
+        TRAINING_FACES: len(seen),
         "split": f"{SPLIT}{options.holdout_share}",
         "resizer": RESIZER,
         "count": options.count,

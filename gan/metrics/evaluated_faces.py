@@ -70,6 +70,12 @@ class EvaluatedFaces:
             salted_by_author=salted_by_author,
         )
 
+    @classmethod
+    def salted(cls, faces: FaceSet, open_secret: Callable[[], bytes]) -> Self:
+        """Name `faces` with the author's salt, for images whose generator is not known."""
+        name, salt_id = _salted_by_author(faces.digest, open_secret)
+        return cls(public_name=name, salt_id=salt_id)
+
     def are_those_of(self, earlier: Mapping[str, object]) -> bool | None:
         """Return whether an earlier `evaluation.json` was measured on these faces, or None if that cannot be told."""
         name = str(earlier.get(DATA_DIGEST))

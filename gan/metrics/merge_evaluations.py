@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.audit.privacy_claims import DATA_DIGEST, WITHHELD
-from facechain.gan.errors import ReportError
+from facechain.gan.errors import CheckpointError, ReportError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, find_generator
 from facechain.gan.json_files import read_document
@@ -100,6 +101,14 @@ def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
             "its records",
             advice="choose another --out",
         )
+
+
+def is_registered_from(folder: Path, loaded: AnyGenerator) -> bool:
+    """Return whether an evaluation in `folder` is registered with batches of `loaded`: those read the records beside it."""
+    with suppress(CheckpointError):
+        if file_digest(find_generator(folder)) == loaded.digest:
+            return True
+    return folder.resolve() == loaded.path.parent.resolve()
 
 
 def read_earlier(folder: Path) -> dict[str, Any]:

@@ -8,17 +8,19 @@ it is measured for real-real, real-fake and fake-fake pairs, so that the values 
 from __future__ import annotations
 
 import math
+from dataclasses import dataclass, replace
 
 import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.data.datasets import Pixels
 
-from .results_and_intervals import NORMAL_QUANTILE, MetricResult, normal_interval
+from .results_and_intervals import NORMAL_QUANTILE, MetricResult, student_interval
 
 LEVELS = 256
 LEVEL_MAX = 255
 PAIRS = 10_000
+BY_IMAGE = "Student's t, allowing for pairs that share an image"
 
 Floats = NDArray[np.float64]
 
@@ -68,34 +70,67 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[MetricR
     pairs.
     """
     draw = np.random.Generator(np.random.Philox(seed))
-    kinds = {
-        "real-real": (real, real),
-        "real-fake": (real, generated),
-        "fake-fake": (generated, generated),
+    sides = {"real": (real, 0), "fake": (generated, len(real))}
+    pairs = {
+        f"{left}-{right}": _uaci(sides[left], sides[right], len(real) + len(generated), draw)
+        for left, right in (("real", "real"), ("real", "fake"), ("fake", "fake"))
     }
-    by_kind = {kind: _uaci(*pair, draw) for kind, pair in kinds.items()}
-    labels = {kind: f"{kind} pairs ({len(values)})" for kind, values in by_kind.items()}
-    means = [_mean("uaci", by_kind[kind], labels[kind], seed=str(seed)) for kind in kinds]
-    effects = [
-        _effect("effect_uaci", by_kind[kind], by_kind["real-real"], labels[kind], labels["real-real"])
-        for kind in ("real-fake", "fake-fake")
-    ]
-    return means + effects
+    least, real_pairs = min(len(real), len(generated)), pairs["real-real"]
+    labels = {kind: f"{kind} pairs ({PAIRS})" for kind in pairs}
+    measures = []
+    for kind, own in pairs.items():
+        mean, samples = (
+            float(own.values.mean()),
+            {"real-real": len(real), "fake-fake": len(generated)}.get(kind, least),
+        )
+        low, high = student_interval(mean, _pair_deviation(samples, own), samples)
+        measures.append(
+            MetricResult(
+                name="uaci",
+                value=mean,
+                low=low,
+                high=high,
+                method=BY_IMAGE,
+                left=labels[kind],
+                seed=str(seed),
+            )
+        )
+    for kind in ("real-fake", "fake-fake"):
+        own = pairs[kind]
+        effect = _effect("effect_uaci", own.values, real_pairs.values, labels[kind], labels["real-real"])
+        pooled = max(math.sqrt((own.values.var(ddof=1) + real_pairs.values.var(ddof=1)) / 2), 1e-12)
+        # The second term is the uncertainty of `pooled` itself, as in `_effect`.
+        variance = (_pair_deviation(least, own, real_pairs) / pooled) ** 2 + effect.value**2 / (4 * least)
+        low, high = student_interval(effect.value, math.sqrt(variance), least)
+        measures.append(replace(effect, low=low, high=high, method=f"Cohen's d; {BY_IMAGE}"))
+    return measures
 
 
-def _mean(name: str, values: Floats, left: str, *, seed: str = "") -> MetricResult:
+def _mean(name: str, values: Floats, left: str) -> MetricResult:
     """Return the mean of `values` with its 95% confidence interval. `left` names the sample in reports."""
     mean = float(values.mean())
-    low, high = normal_interval(mean, float(values.std(ddof=1)) / math.sqrt(len(values)))
-    return MetricResult(name=name, value=mean, low=low, high=high, method="normal", left=left, seed=seed)
+    low, high = student_interval(mean, float(values.std(ddof=1)) / math.sqrt(len(values)), len(values))
+    return MetricResult(name=name, value=mean, low=low, high=high, method="Student's t", left=left)
 
 
-def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
-    """Draw 10,000 random pairs of different images, one from `left` and one from `right`, and compare each pair.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Pairs:
+    """The pixel differences of random pairs of images."""
 
-    Returns each pair's mean absolute pixel difference, in percent of the pixel range. This measure is known
-    as UACI.
+    values: Floats
+    influence: Floats
+    """For each image of both sets, by how much the pairs that contain it move the mean of `values`."""
+
+
+def _uaci(
+    left_side: tuple[Pixels, int], right_side: tuple[Pixels, int], total: int, draw: np.random.Generator
+) -> _Pairs:
+    """Draw 10,000 random pairs of different images, one from each side, and compare each pair.
+
+    A side is a set of images, and the number of its first image among all `total`. A pair's value is its mean absolute
+    pixel difference, in percent of the pixel range. This measure is known as UACI.
     """
+    (left, left_start), (right, right_start) = left_side, right_side
     first = draw.integers(len(left), size=PAIRS)
     if left is right:
         second = (first + draw.integers(1, len(right), size=PAIRS)) % len(right)
@@ -103,7 +138,22 @@ def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
         second = draw.integers(len(right), size=PAIRS)
     pairs = list(zip(first.tolist(), second.tolist(), strict=True))
     means = {(i, j): np.abs(left[i].astype(np.int16) - right[j]).mean() for i, j in set(pairs)}
-    return np.array([means[pair] / LEVEL_MAX * 100 for pair in pairs])
+    values = np.array([means[pair] / LEVEL_MAX * 100 for pair in pairs])
+    images = np.concatenate([left_start + first, right_start + second])
+    influence = np.bincount(images, np.tile(values - values.mean(), 2), minlength=total) / PAIRS
+    return _Pairs(values=values, influence=influence.astype(np.float64))
+
+
+def _pair_deviation(images: int, pairs: _Pairs, minus: _Pairs | None = None) -> float:
+    """Return the standard error of the mean of `pairs`, or of its difference from the mean of `minus`.
+
+    Pairs that share an image are not independent, so the error depends mostly on the number of `images`. This is the
+    cluster-robust estimate for pairs (Aronow et al. 2015), corrected for small samples.
+    """
+    influence = pairs.influence if minus is None else pairs.influence - minus.influence
+    counted_twice = sum(float(own.values.var()) / PAIRS for own in (pairs, minus) if own is not None)
+    variance = max(float(np.square(influence).sum()) - counted_twice, counted_twice)
+    return math.sqrt(variance * images / max(1, images - 2))
 
 
 def _effect(name: str, ours: Floats, theirs: Floats, left: str, right: str) -> MetricResult:

@@ -69,12 +69,20 @@ def wilson(successes: int, trials: int, *, z: float = NORMAL_QUANTILE) -> tuple[
     share, weight = successes / trials, z * z / trials
     centre = (share + weight / 2.0) / (1.0 + weight)
     half = z * math.sqrt(share * (1.0 - share) / trials + weight / (4.0 * trials)) / (1.0 + weight)
-    return max(0.0, centre - half), min(1.0, centre + half)
+    return centre - half if successes else 0.0, centre + half if successes < trials else 1.0
 
 
 def normal_interval(value: float, deviation: float) -> tuple[float, float]:
     """Return the normal 95% interval around a value with a known standard deviation."""
     return value - NORMAL_QUANTILE * deviation, value + NORMAL_QUANTILE * deviation
+
+
+def student_interval(value: float, deviation: float, samples: int) -> tuple[float, float]:
+    """Return the 95% interval around a value whose standard deviation was estimated from this many samples."""
+    from scipy.special import stdtrit
+
+    half = float(stdtrit(max(1, samples - 1), 0.975)) * deviation
+    return value - half, value + half
 
 
 def bootstrap_deviation(

@@ -77,7 +77,7 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
     elif not (any(run.training.identities) or any(run.held_out.identities)):
         yield "privacy-report will test only individual images, because no people are named"
     if error := _filter_refusal(run, faces, run.holdout_share if share else DEFAULT_HOLDOUT_SHARE):
-        yield f"produce --reference will refuse this data set: {error}. Without --reference, a batch has no release filter"
+        yield f"produce --reference will refuse this data set with these settings: {error}. Without --reference, a batch has no release filter"
 
 
 def _filter_refusal(run: TrainingRun, faces: FaceSet, holdout_share: float) -> FilterError | None:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from facechain.consensus.audit.privacy_claims import WITHHELD
+from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ReportError
@@ -54,6 +55,9 @@ from .batch_sections import (
 )
 from .clustering_time import ClusteringTime, time_clustering
 from .mining_benchmark import MinedBlocks
+from .missing_parts import ReportAdvice
+from .paper_figure_checklist import PARTS
+from .run_commands import RunCommands
 from .same_generator_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
 from .tables import measures_of
 
@@ -80,6 +84,10 @@ class Sources:
     """Real faces (N, H, W, 3) that were left out of training. None unless the user asked to show real faces."""
     mined: MinedBlocks | None = None
     watts: float = 100.0
+    faces: Path | None = None
+    """The data set from which `real` was taken."""
+    out: Path | None = None
+    """The report's file. It and `faces` are used only in the commands that add what is missing."""
 
     @property
     def is_built_in(self) -> bool:
@@ -137,6 +145,9 @@ class ReportData:
     """A table that shows where the batch's first image came from, as rows of two cells."""
     pictures: Mapping[str, ReportImage]
     missing: tuple[str, ...]
+    """What the report lacks, in the order in which to add it. Each is a `Step` with the commands that do so."""
+    how: Mapping[str, str] = field(default_factory=lambda: PARTS)
+    """The advice on how to get each optional part of the page."""
 
     def stage(self, kind: StageType) -> StageRecord | None:
         """Return the last provenance record of one type of step, such as training, or None if there is none."""
@@ -177,7 +188,7 @@ def gather(sources: Sources) -> ReportData:
     made = () if described is None else tuple(map(StageRecord.from_json, described.stages))
     stages = _stages(sources, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
-    stats = read_stats(run)
+    stats, advice = read_stats(run), _advice(sources)
     return ReportData(
         run=CELEBA_32.name if sources.is_built_in else run.resolve().name,
         config=read_document(run / CONFIG_FILE),
@@ -194,7 +205,8 @@ def gather(sources: Sources) -> ReportData:
         parts=parts,
         trail=provenance_rows(batch, parts, stages, anchored) if batch is not None else (),
         pictures=_pictures(sources, folder, parts),
-        missing=tuple(_missing(sources, document, batch_json, stages, anchored, has_stats=bool(stats))),
+        missing=tuple(_missing(advice, document, batch_json, stages, anchored, has_stats=bool(stats))),
+        how=advice.by_part(),
     )
 
 
@@ -214,8 +226,21 @@ def find_run(name: Path) -> Path:
     )
 
 
+def _advice(sources: Sources) -> ReportAdvice:
+    commands = RunCommands(
+        generator=CELEBA_32.name if sources.is_built_in else sources.run,
+        data=sources.faces,
+        is_private=TrainingData.of(load_generator(sources.run / GENERATOR_FILE)).is_private,
+    )
+    names = ("evaluation", "batch", "receipt", "ablation", "faces", "out")
+    options = {name: getattr(sources, name) for name in names}
+    return ReportAdvice(
+        commands=commands, options=options, dataset=read_document(sources.run / DATASET_FILE) or {}
+    )
+
+
 def _missing(
-    sources: Sources,
+    advice: ReportAdvice,
     document: Mapping[str, Any] | None,
     batch: Mapping[str, Any] | None,
     stages: Sequence[StageRecord],
@@ -223,22 +248,22 @@ def _missing(
     *,
     has_stats: bool,
 ) -> list[str]:
-    private = any(record.stage_type is StageType.PRIVACY for record in stages)
-    generator = f"--generator {CELEBA_32.name if sources.is_built_in else 'RUN'}"
+    has_privacy = any(record.stage_type is StageType.PRIVACY for record in stages)
     has_inception = any(item["name"].startswith(("fid", "fd_inception")) for item in measures_of(document))
-    inception = f"facechain evaluate {generator} --data FACES --network inception-torchvision --out DIR, then add --evaluation DIR to this command"
-    lines = (
-        (document, f"the evaluation: facechain evaluate {generator} --data FACES --out DIR"),
-        (has_inception or not sources.is_built_in, f"the FID and the Inception score: {inception}"),
-        (batch, f"a batch with its clusters: facechain produce {generator} --out BATCH --key NAME"),
-        (private, "the privacy stage: facechain privacy-report RUN --data FACES"),
+    needs_inception = advice.commands.generator == CELEBA_32.name and not has_inception
+    parts = (
+        (document, "the evaluation", advice.evaluation()),
         (
-            anchored,
-            "the ledger's receipt: facechain submit --batch BATCH --wait 1 --json > FILE, then --receipt FILE",
+            not needs_inception,
+            "the FID and the Inception score",
+            advice.evaluation("--network", "inception-torchvision"),
         ),
-        (has_stats, "training statistics: the generator's run folder is not available"),
+        (has_privacy, "the privacy stage", advice.privacy()),
+        (batch, "a batch with its clusters", advice.batch()),
+        (anchored, "the ledger's receipt", advice.receipt()),
+        (has_stats, "training statistics", "the generator's run folder is not available"),
     )
-    return [line for there, line in lines if not there]
+    return [Step(f"{what}: ", how) for there, what, how in parts if not there]
 
 
 def _clustered(batch: Path, stages: Sequence[StageRecord]) -> ClusteringTime | None:
@@ -369,13 +394,13 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
         wanted |= {
             "scatter": (
                 clusters / SCATTER_FILE,
-                "generated faces, plotted by their first two principal components",
+                "generated faces, plotted by their first two principal components, with the clusters' representatives",
             ),
             "sizes": (clusters / HISTOGRAM_FILE, "cluster sizes"),
         }
-        # With many hundreds of clusters, the sheet of their faces is too large to embed in a page.
+        # An earlier release drew every cluster, so its sheet may be too large to embed in a page.
         if (medoids := clusters / MEDOIDS_FILE).is_file() and medoids.stat().st_size <= PNG_BYTES_MAX:
-            wanted["medoids"] = (medoids, "the face nearest to each centroid")
+            wanted["medoids"] = (medoids, "the face nearest to each centroid, which represents its cluster")
     from_files = {
         name: _embedded(read_bounded(path, PNG_BYTES_MAX), caption)
         for name, (path, caption) in wanted.items()

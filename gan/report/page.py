@@ -11,6 +11,7 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from facechain.consensus.audit.privacy_claims import stage_warning
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.marks.generator_model import name_in
 
@@ -73,9 +74,9 @@ def render(gathered: ReportData) -> str:
             data=gathered,
             sections=SECTIONS,
             headings=dict(SECTIONS),
-            how=PARTS,
+            how=gathered.how,
             rows=[ClaimRow(claim=claim, ours=tuple(_answers(claim, gathered))) for claim in CLAIMS],
-            checklist=answers(present_parts(gathered)),
+            checklist=answers(present_parts(gathered), gathered.how),
             measures=[measure for measure in measures_of(evaluation) if "space" in measure],
             spaces=spaces_of(evaluation),
             judgement=judgement,
@@ -164,6 +165,11 @@ def _mining(gathered: ReportData) -> tuple[tuple[str, str], ...]:
     return mining_rows(gathered.mined, statements=statements, heights=gathered.heights)
 
 
+def _pieces(advice: str) -> list[tuple[str, bool]]:
+    """Split advice into its pieces, each with whether it is a command."""
+    return [(part, isinstance(part, Command)) for part in Step(advice).parts]
+
+
 @cache
 def _environment() -> Environment:
     environment = Environment(
@@ -174,6 +180,7 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     environment.filters["figure"] = show_measure
+    environment.filters["pieces"] = _pieces
     environment.filters["stage_name"] = name_in
     environment.filters["stage_warning"] = lambda record: stage_warning(dict(record.details))
     return environment

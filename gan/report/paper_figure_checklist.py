@@ -8,6 +8,7 @@ describe the method and report no result.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -36,31 +37,18 @@ class ChecklistItem:
 
 
 PARTS: Final = {
-    "claims": "",
-    "samples": "a run folder with samples (facechain train)",
-    "beside": "facechain report --faces DATA",
-    "losses": "a run folder with statistics (facechain train)",
-    "cost": "a run folder with statistics (facechain train)",
-    "distances": "facechain evaluate --data DATA --out DIR",
-    "pixels": "facechain evaluate --data DATA --out DIR",
-    "levels": "facechain evaluate --data DATA --out DIR",
-    "matrix": "facechain evaluate --checkpoint RUN, with the training state in RUN",
-    "roc": "facechain evaluate --checkpoint RUN, with the training state in RUN",
-    "others": "",
-    "speed": "facechain evaluate --data DATA --out DIR",
-    "codec": "facechain evaluate --data DATA --out DIR",
-    "clustering": "facechain produce --out BATCH, then report --batch BATCH",
-    "scatter": "facechain produce --out BATCH, then report --batch BATCH",
-    "medoids": "facechain produce --out BATCH, then report --batch BATCH",
-    "sizes": "facechain produce --out BATCH, then report --batch BATCH",
-    "ablation": "facechain ablation --out DIR, then report --ablation DIR",
-    "privacy": "facechain privacy-report RUN --data DATA",
-    "expression": "facechain produce --expression, then report --batch BATCH",
-    "mining": "facechain report --mining-blocks N",
-    "sheet": "facechain submit --batch BATCH --wait 1 --json > FILE, then report --batch BATCH --receipt FILE",
-    "trail": "facechain submit --batch BATCH --wait 1 --json > FILE, then report --batch BATCH --receipt FILE",
+    **dict.fromkeys(("claims", "others"), ""),
+    **dict.fromkeys(("samples", "losses", "cost"), "facechain train"),
+    **dict.fromkeys(
+        ("distances", "pixels", "levels", "matrix", "roc", "speed", "codec"), "facechain evaluate"
+    ),
+    **dict.fromkeys(("clustering", "scatter", "medoids", "sizes", "expression"), "facechain produce"),
+    **dict.fromkeys(("beside", "mining"), "facechain report"),
+    **dict.fromkeys(("sheet", "trail"), "facechain submit"),
+    "ablation": "facechain ablation",
+    "privacy": "facechain privacy-report",
 }
-"""Maps each optional part of the report to the command that produces its data."""
+"""Maps each optional part of the report to the command that produces its data. `ReportAdvice` adds the arguments."""
 
 CHECKLIST: Final = (
     ChecklistItem(
@@ -200,17 +188,18 @@ class ChecklistStatus:
     """The command to run if the report lacks the data to reproduce this item of the PPSA-GAN paper."""
 
 
-def answers(present: frozenset[str]) -> tuple[ChecklistStatus, ...]:
+def answers(present: frozenset[str], how: Mapping[str, str] = PARTS) -> tuple[ChecklistStatus, ...]:
     """Return, for each figure and table of the PPSA-GAN paper, whether this report reproduces it.
 
-    `present` names the optional parts of the report, such as "speed", for which there is data.
+    `present` names the optional parts of the report, such as "speed", for which there is data. `how` says how to get
+    each part.
     """
-    return tuple(_answer(item, present) for item in CHECKLIST)
+    return tuple(_answer(item, present, how) for item in CHECKLIST)
 
 
-def _answer(item: ChecklistItem, present: frozenset[str]) -> ChecklistStatus:
+def _answer(item: ChecklistItem, present: frozenset[str], how: Mapping[str, str]) -> ChecklistStatus:
     if not item.part:
         return ChecklistStatus(item=item, state="cannot be answered", how="")
     if item.part in present:
         return ChecklistStatus(item=item, state="here", how="")
-    return ChecklistStatus(item=item, state="not measured", how=PARTS[item.part])
+    return ChecklistStatus(item=item, state="not measured", how=how[item.part])

@@ -1,9 +1,17 @@
-"""Detect mode collapse, in which the generator draws the same face for every latent."""
+"""Detect mode collapse, in which the generator draws the same face, or a few faces, for every latent.
+
+`variety` finds a generator whose images hardly differ, and can end a run. It is deceived by one face in varying
+light, and by two faces that differ a lot. `Distinctness` finds those too, but only leads to a warning.
+"""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from typing import Final, Self
+
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
 from facechain.consensus.base.renamed import old_methods
 from facechain.gan.errors import CollapseError
@@ -14,11 +22,66 @@ COLLAPSED_CHECKPOINTS = 2
 """Training is aborted when the generated samples show mode collapse at this many checkpoints in a row."""
 GRACE_IMAGES = 20_000
 """Mode collapse is ignored during the first this many training images, as a new generator varies little."""
+DISTINCT_SAMPLE: Final = 64
+DISTINCT_SIDE: Final = 32
+"""How many images are compared for `Distinctness`, and at what size at most. Its limits hold only for these."""
+WHOLE_MIN: Final = 0.6
+MIDDLE_MIN: Final = 0.3
+"""The least `Distinctness` of a healthy generator. docs/benchmarks.md has the measurements behind both limits."""
+SHARE_OF_REAL_MIN: Final = 0.75
+"""If the real faces are much alike themselves, this share of their distinctness is enough."""
+BACKGROUND_SHARE: Final = 0.25
+"""A pixel belongs to a common background if it varies less than this share of what the liveliest pixels do."""
 
 
 def variety(images: NDArray[np.uint8]) -> float:
     """Return the per-pixel standard deviation across images (N, H, W, 3), averaged over all pixels, in grey levels."""
     return float(images.astype(np.float32).std(axis=0).mean())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Distinctness:
+    """The median distance from an image to the one most like it, once brightness, tint and contrast are evened out.
+
+    It is 0 for copies, and about 1.4 for noise.
+    """
+
+    whole: float
+    """Measured on the whole image, apart from a background that all the images share."""
+    middle: float
+    """Measured on the middle of the image, which shows one face even if its background keeps changing."""
+
+    @classmethod
+    def of(cls, images: NDArray[np.uint8]) -> Self:
+        """Measure evenly spaced ones of the images (N, H, W, 3)."""
+        chosen = np.linspace(0, len(images) - 1, min(len(images), DISTINCT_SAMPLE)).round().astype(np.int64)
+        side = min(DISTINCT_SIDE, *images.shape[1:3])
+        small = [
+            Image.fromarray(images[number]).resize((side, side), Image.Resampling.BOX) for number in chosen
+        ]
+        levels = np.array(small, dtype=np.float64)
+        spread, middle = levels.std(axis=0).mean(axis=2), slice(side // 4, side - side // 4)
+        return cls(
+            whole=_nearest_distance(levels[:, spread >= BACKGROUND_SHARE * np.quantile(spread, 0.9)]),
+            middle=_nearest_distance(levels[:, middle, middle].reshape(len(levels), -1, 3)),
+        )
+
+    def is_low(self, real: Distinctness | None = None) -> bool:
+        """Return whether the images show only a few faces. `real` faces that are much alike lower the limits."""
+        if real is None:
+            return self.whole < WHOLE_MIN or self.middle < MIDDLE_MIN
+        is_whole_low = self.whole < min(WHOLE_MIN, SHARE_OF_REAL_MIN * real.whole)
+        return is_whole_low or self.middle < min(MIDDLE_MIN, SHARE_OF_REAL_MIN * real.middle)
+
+
+def _nearest_distance(pixels: NDArray[np.float64]) -> float:
+    """Return the median RMS distance of images (N, pixels, 3) to their nearest neighbours, after normalising each."""
+    rows = (pixels - pixels.mean(axis=1, keepdims=True)).reshape(len(pixels), -1)
+    rows /= np.maximum(rows.std(axis=1, keepdims=True), 1)
+    products = rows @ rows.T / rows.shape[1]
+    squares = products.diagonal()[:, None] + products.diagonal() - 2 * products
+    np.fill_diagonal(squares, np.inf)
+    return float(np.sqrt(np.median(squares.min(axis=1)).clip(min=0)))
 
 
 @old_methods(look="check_samples")

@@ -8,9 +8,10 @@ the weights that it has trained are not public.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
@@ -18,9 +19,10 @@ from facechain.gan.model.config import Family, TrainingConfig, to_json
 from facechain.gan.model.json_fields import flat_fields
 from facechain.gan.model.presets import PRESETS
 
+from .collapse import GRACE_IMAGES
 from .run_verdict import LOW_VARIETY
 from .step import LOSS_NAMES
-from .train_generator import VARIETY_FILE, read_stats
+from .train_generator import FEW_FACES_KEY, VARIETY_FILE, read_stats
 
 HEALTHY_LOSS_MAX: Final = 100.0
 """The largest magnitude of a loss or score that counts as healthy.
@@ -101,6 +103,30 @@ def after_end(run: Path, config: TrainingConfig) -> NextRun | None:
     return NextRun(config=replace(config, total_images=length, discriminator_lead_images=0), start=run)
 
 
+def is_too_young(config: TrainingConfig, images_seen: int) -> bool:
+    """Return whether a generator has seen so few images that faces which are all alike are no sign of a collapse."""
+    return not config.start_sha256 and images_seen <= GRACE_IMAGES
+
+
+def last_distinct_checkpoint(run: Path, config: TrainingConfig) -> Path | None:
+    """Return the folder of the last healthy checkpoint that is known to draw more than a few faces."""
+    passed = (
+        folder for folder, checks in _sound_checkpoints(run, config) if checks.get(FEW_FACES_KEY) is False
+    )
+    return next(passed, None)
+
+
+def after_few_faces(run: Path, config: TrainingConfig) -> NextRun:
+    """Plan the run that follows a finished one whose generator draws only a few faces."""
+    if is_too_young(config, config.total_images):
+        length = max(_preset(config).total_images, 2 * config.total_images)
+        return NextRun(config=_with_noise_unset(replace(config, total_images=length)))
+    slower = _slower(config, than=config)
+    if not config.privacy.active and (start := last_distinct_checkpoint(run, config)):
+        return _continued(run, slower, start)
+    return NextRun(config=slower if _with_preset_recipe(config) == config else _with_preset_recipe(config))
+
+
 def _preset(config: TrainingConfig) -> TrainingConfig:
     return PRESETS.get(config.preset, config)
 
@@ -145,6 +171,14 @@ def _from_sound_checkpoint(run: Path, config: TrainingConfig) -> NextRun:
     """
     if config.privacy.active:
         return NextRun(config=config)
+    for folder, checks in _sound_checkpoints(run, config):
+        if not checks.get(FEW_FACES_KEY) or is_too_young(config, int(folder.name)):
+            return _continued(run, config, folder)
+    return NextRun(config=config)
+
+
+def _sound_checkpoints(run: Path, config: TrainingConfig) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the checkpoints with moderate losses and enough variety, newest first, each with its `variety.json`."""
     wild = (
         row for row in read_stats(run) if any(abs(row.get(name, 0)) > HEALTHY_LOSS_MAX for name in LOSS_NAMES)
     )
@@ -154,8 +188,7 @@ def _from_sound_checkpoint(run: Path, config: TrainingConfig) -> NextRun:
             continue
         variety = read_document(file.with_name(VARIETY_FILE)) or {}
         if variety.get("share_of_real_faces", 0) >= LOW_VARIETY:
-            return _continued(run, config, file.parent)
-    return NextRun(config=config)
+            yield file.parent, variety
 
 
 def _continued(run: Path, config: TrainingConfig, checkpoint: Path) -> NextRun:

@@ -17,6 +17,10 @@ LOW_VARIETY: Final = 0.4
 
 Real faces score 1. One face drawn 64 times scored 0.17.
 """
+FEW_FACES: Final = (
+    "the generator draws only a few distinct faces, or one face in varying light, so it has collapsed or has not "
+    "learned enough yet"
+)
 LOSSES: Final = {"d_loss": "discriminator loss", "g_loss": "generator loss"}
 """Maps each loss in a run's statistics to its name in messages. A run may lack `d_loss`."""
 PARTS: Final = 5
@@ -39,9 +43,11 @@ class RunVerdict:
     """How much the generated faces differ from each other, as a share of how much real faces do."""
     losses: Mapping[str, tuple[float, float]]
     """The mean of each loss in the run's second-to-last and last part. Empty if the run is too short."""
+    has_few_faces: bool = False
+    """Whether the samples repeat a few faces, which a high `variety` does not rule out."""
 
     @classmethod
-    def of(cls, variety: float, stats: Sequence[Mapping[str, float]]) -> Self:
+    def of(cls, variety: float, stats: Sequence[Mapping[str, float]], *, has_few_faces: bool = False) -> Self:
         """Judge a run by the `variety` of its last samples and the rows of its `stats.jsonl`."""
         length = stats[-1]["images_seen"] if stats else 0
         before, last = (
@@ -49,12 +55,12 @@ class RunVerdict:
             for part in (PARTS - 2, PARTS - 1)
         )
         if min(len(before), len(last)) < REPORTS_MIN:
-            return cls(variety=variety, losses={})
+            return cls(variety=variety, losses={}, has_few_faces=has_few_faces)
         names = [name for name in LOSSES if any(row.get(name) for row in last)]
         means = {
             name: (fmean(row[name] for row in before), fmean(row[name] for row in last)) for name in names
         }
-        return cls(variety=variety, losses=means)
+        return cls(variety=variety, losses=means, has_few_faces=has_few_faces)
 
     @property
     def is_varied(self) -> bool:
@@ -74,6 +80,8 @@ class RunVerdict:
     def describe_variety(self) -> str:
         """Return a sentence on the variety."""
         text = f"the generated faces have {self.variety:.0%} of the variety of real faces"
+        if self.is_varied and self.has_few_faces:
+            return f"{text}, but that figure counts differences between the same few faces"
         return text if self.is_varied else f"{text}, so they look very similar to each other"
 
     def describe_losses(self) -> str:
@@ -85,4 +93,6 @@ class RunVerdict:
             for name, (before, last) in self.losses.items()
         )
         state = "have settled (equilibrium)" if self.has_settled else "have not settled (no equilibrium yet)"
+        if self.has_settled and self.has_few_faces:
+            state = "have settled, but so do those of a collapsed run"
         return f"the losses {state}: over the last two fifths of the run, {changes}"

@@ -72,7 +72,7 @@ from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.atomic_write import write_atomically, write_file
 from facechain.media.files.synced import make_folders, sync_files
 
-from .collapse import GRACE_IMAGES, CollapseWatch, variety
+from .collapse import GRACE_IMAGES, CollapseWatch, Distinctness, variety
 from .distributed import ALONE, ProcessGroup
 from .dp.adjust_config import with_init
 from .dp.person_guarantee import (
@@ -97,6 +97,7 @@ from .tensorboard_log import EventLog
 STATS_FILE = "stats.jsonl"
 LOSSES_FILE = "losses.png"
 VARIETY_FILE = "variety.json"
+FEW_FACES_KEY: Final = "has_few_faces"
 SAMPLES = "samples"
 SAMPLE_COLUMNS = 8
 VARIETY_IMAGES = 1_000
@@ -199,7 +200,9 @@ class TrainingRun:
         self.trainer = self._make_trainer(config, device, compiled=compiled)
         self.config = self.trainer.config
         self._collapse = CollapseWatch(self._real_variety(), grace_images=grace_images)
-        self._variety = 0.0
+        self._variety, self._has_few_faces = 0.0, False
+        # A private run is judged by its generated faces alone, so that the verdict reveals nothing more.
+        self._real_distinctness = None if config.privacy.active else Distinctness.of(self.training.images)
         if newest is None:
             self.trainer.start_from(start)
         self._data_name = chosen or (DataName() if newest is None else stored_data_name(folder))
@@ -440,14 +443,16 @@ class TrainingRun:
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
         self._variety = round(self._collapse.check_samples(samples, images_seen=seen), 4)
-        write_file(folder / VARIETY_FILE, canonical_json({"share_of_real_faces": self._variety}))
+        self._has_few_faces = Distinctness.of(samples).is_low(self._real_distinctness)
+        checks = {"share_of_real_faces": self._variety, FEW_FACES_KEY: self._has_few_faces}
+        write_file(folder / VARIETY_FILE, canonical_json(checks))
 
     def verdict(self) -> RunVerdict:
         """Judge the run by its last checkpoint and its statistics.
 
         Call this after `run`. If several processes train together, call it only in the first.
         """
-        return RunVerdict.of(self._variety, read_stats(self.folder))
+        return RunVerdict.of(self._variety, read_stats(self.folder), has_few_faces=self._has_few_faces)
 
     def _samples(self) -> Pixels:
         latents = torch.from_numpy(self._sample_latents())

@@ -99,6 +99,8 @@ def test_the_command_writes_document_pictures_and_stage(run_folder: Path, tmp_pa
     record = read_stages(tmp_path / "out/stage.json")[-1]
     assert record.label == "evaluation"
     assert record.inputs == ("training",)
+    assert dict(record.details)["real_faces"] == "10"
+    assert "held-out people (10); biased" in dict(record.details)["sample_of_fd_efficientnet_lite0"]
     assert float(dict(record.details)["fd_efficientnet_lite0"]) == pytest.approx(generated["value"], rel=1e-3)
     for name in ("evaluation-roc.png", "evaluation-histogram.png"):
         assert (tmp_path / "out" / name).read_bytes().startswith(b"\x89PNG")

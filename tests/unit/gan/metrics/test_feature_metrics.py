@@ -8,7 +8,7 @@ from torch_fidelity.metric_fid import fid_features_to_statistics, fid_statistics
 
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.metrics.extractors import FeatureNetwork, Features, OnImages
-from facechain.gan.metrics.feature_metrics import Sample, compare, inception_score
+from facechain.gan.metrics.feature_metrics import Sample, compare, inception_score, inception_scores
 from facechain.gan.metrics.frechet import frechet_distance
 
 
@@ -110,6 +110,31 @@ def test_inception_score_rises_with_certain_and_varied_classes() -> None:
         inception_score(sample("a", 5), Plane(), seed=0)
 
 
+def test_sets_of_different_sizes_from_one_source_get_the_same_inception_score():
+    draw = np.random.default_rng(0)
+    samples = [
+        Sample(
+            name="x",
+            features=Features(pooled=np.zeros((n, 2)), logits=np.eye(100)[draw.integers(100, size=n)] * 20),
+        )
+        for n in (600, 24)
+    ]
+    many, few = inception_scores(samples, Plane(), seed=0)
+    assert many.value == pytest.approx(few.value, rel=0.1)
+    assert "only 12 images" in many.stamp
+
+
+def test_the_interval_of_precision_allows_for_a_small_real_sample():
+    measured = []
+    for seed in range(25):
+        results = compare(
+            sample("a", 400, scale=1.3, seed=seed), sample("b", 30, seed=99 + seed), Plane(), seed=0, rounds=0
+        )
+        measured.append(next(measure for measure in results if measure.name == "precision_plane"))
+    mean = np.mean([measure.value for measure in measured])
+    assert np.mean([measure.low <= mean <= measure.high for measure in measured]) >= 0.85
+
+
 def test_the_interval_of_a_kernel_distance_is_as_wide_as_repeated_samples_are_apart() -> None:
     told = []
     for seed in range(40):
@@ -119,7 +144,7 @@ def test_the_interval_of_a_kernel_distance_is_as_wide_as_repeated_samples_are_ap
     apart = np.std([measure.value for measure in told])
     widths = [measure.high - measure.low for measure in told if measure.high is not None and measure.low]
     assert len(widths) == len(told)
-    assert 0.8 < np.mean(widths) / (2 * 1.96 * apart) < 2
+    assert 0.9 < np.mean(widths) / (2 * 1.96 * apart) < 2
     assert "subsets of 80, of which 2 fit" in told[0].method
 
 

@@ -49,6 +49,14 @@ def test_uaci_of_equal_opposite_and_random_images() -> None:
     assert real.value == pytest.approx(33.46, abs=1)  # the published value of independent uniform images
 
 
+def test_the_intervals_of_pairs_are_as_wide_as_repeated_samples_are_apart():
+    pool, draw = made_faces(people=600, per_person=1, side=4).images, np.random.default_rng(0)
+    trials = [compare_pairs(*np.split(draw.permutation(pool)[:55], [40]), seed=seed) for seed in range(40)]
+    for repeats in zip(*trials, strict=True):
+        width = np.mean([measure.high - measure.low for measure in repeats])
+        assert 0.8 < width / (2 * 1.96 * np.std([measure.value for measure in repeats])) < 2, repeats[0].left
+
+
 def test_pairs_are_of_different_images_and_repeat_with_the_seed() -> None:
     few = REAL[[0, 50]]
     once, again, other = (

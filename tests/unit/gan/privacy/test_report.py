@@ -285,8 +285,9 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     told = json.loads(trained.stdout)
     assert (told["dp_unit"], told["dp_steps"]) == ("identity", 4)
     arguments = [str(out), "--data", str(data), "--generated", "32", "--false-match-rate", "1e-4"]
-    reported = CliRunner().invoke(producer.privacy_report, [*arguments, "--device", "cpu"])
+    reported = CliRunner().invoke(producer.privacy_report, [*arguments, "--device", "cpu", "--verbose"])
     assert reported.exit_code == 0, reported.exception
+    assert reported.stdout.startswith("VERDICT: ")
     assert f"guarantee: ε = {told['dp_epsilon']}, δ = 0.001 per identity" in reported.stdout
     assert "membership inference" in reported.stdout
     assert "of the real faces of people" in reported.stdout

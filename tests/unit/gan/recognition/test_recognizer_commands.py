@@ -80,10 +80,10 @@ def test_the_report_names_the_same_images_and_writes_only_its_sheet(home, capsys
     )
     assert run(command.split()) == 0
     lines = capsys.readouterr().out.splitlines()
-    rows = {line.split()[0]: line.split()[1:3] for line in lines[1:15]}
+    rows = {line.split()[0]: line.split()[1:3] for line in lines[3:17]}
     assert sorted(rows) == MATCHING
     assert (rows["known-40.png"], rows["copy.png"]) == (["p40/0.png", "recognizer"], ["p60/0.png", "pixels"])
-    assert "The set matches real people more often than chance explains." in lines
+    assert lines[0] == "VERDICT: The set matches real people more often than chance explains."
     after = files_of(home)
     (sheet,) = after.keys() - before.keys()
     assert before.items() <= after.items()

@@ -141,14 +141,60 @@ def test_a_finished_run_is_judged_and_leads_on(capsys):
     assert re.search(r"warning: the generated faces have \d+% of the variety", printed.err)
     assert (result["variety"] < 0.4, result["variety_is_low"]) == (True, True)
     assert (result["losses_settled"], "too short to tell" in printed.err) == (None, True)
-    follow(printed.err, "generate")
-    assert len(list(Path("run-faces").rglob("*.png"))) >= 64
+    assert result["has_few_faces"] is True
+    assert "facechain generate" not in printed.err
+    assert "too small for the release filter" in printed.err
     further = config_of(follow(printed.err))
     assert (further.batch, bool(further.start_sha256)) == (4, True)
     capsys.readouterr()
     again = "--out run-3 --preset tiny --from run"
     assert again in train(capsys, code=3)
     assert again in train(capsys, "--resume", "--images", 128)
+
+
+def collapse_after(monkeypatch, images):
+    """Make a run's samples show distinct faces at first, and then two faces, whose variety is high."""
+    distinct = made_faces(people=64, per_person=1, seed=4).images
+    two = distinct[[0, 1] * 32]
+    monkeypatch.setattr(
+        TrainingRun, "_samples", lambda run: two if run.trainer.images_seen > images else distinct
+    )
+    monkeypatch.setattr(next_run, "GRACE_IMAGES", 0)
+
+
+def test_a_run_of_two_faces_is_warned_of_and_leads_to_its_last_distinct_checkpoint(capsys, monkeypatch):
+    collapse_after(monkeypatch, 32)
+    assert run([*TRAIN, "--checkpoint-images", "16", "--json"]) == 0
+    printed = capsys.readouterr()
+    result = json.loads(printed.out)
+    assert result["has_few_faces"] is True
+    assert result["variety_is_low"] is False
+    assert "warning: the generator draws only a few distinct faces" in printed.err
+    assert set(re.findall(r"run/checkpoints/\d+", printed.err)) == {"run/checkpoints/000000032"}
+    assert "--generator run/checkpoints/000000032" in printed.err
+
+
+@pytest.mark.parametrize("options", [(), ("--dp-epsilon", 10)], ids=["plain", "private"])
+def test_without_a_distinct_checkpoint_a_new_run_is_advised(capsys, monkeypatch, options):
+    collapse_after(monkeypatch, 0)
+    said = train(capsys, "--images", 32, "--checkpoint-images", 16, *options)
+    assert "checkpoints/" not in said
+    assert ("ε adds up" in said) == bool(options)
+    assert "--from" not in follow(said)
+
+
+def test_a_run_of_distinct_faces_gets_no_warning(capsys, monkeypatch):
+    collapse_after(monkeypatch, TINY.total_images)
+    assert "distinct faces" not in train(capsys)
+
+
+def test_a_private_run_measures_the_distinctness_of_no_real_face(capsys, monkeypatch):
+    measured, measure = [], collapse.Distinctness.of
+    monkeypatch.setattr(
+        collapse.Distinctness, "of", lambda images: measured.append(len(images)) or measure(images)
+    )
+    train(capsys, "--dp-epsilon", 10, "--images", 16)
+    assert measured == [64]
 
 
 def test_the_advice_after_too_high_a_learning_rate_works(capsys):

@@ -1,0 +1,125 @@
+"""Ends each command between `train` and `report` with the next one, ready to paste."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from facechain.cli.common.output import say
+from facechain.cli.errors import ARGUMENTS
+from facechain.cli.terminal_text import next_lines
+from facechain.consensus.base.steps import Step
+
+if TYPE_CHECKING:
+    from facechain.gan.data.datasets import FaceSet
+    from facechain.gan.data.identities import PeopleRule
+    from facechain.gan.faces.generation import AnyGenerator
+    from facechain.gan.report.possible_steps import PossibleSteps
+    from facechain.gan.report.run_commands import RunCommands
+
+OUTSIDE_OF_EPSILON: Final = "a privacy report and the release filter's threshold are registered with a batch, although ε does not cover them"
+
+
+def say_next(step: str) -> None:
+    """Print the next step on stderr, as the last line of a command."""
+    for line in next_lines(step):
+        say(line)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunSteps:
+    """The steps after a training run. Each method passes over the steps for which the run has too few faces."""
+
+    commands: RunCommands
+    possible: PossibleSteps
+
+    @classmethod
+    def of(
+        cls, commands: RunCommands, faces: FaceSet, *, people: PeopleRule, holdout_share: float
+    ) -> RunSteps:
+        from facechain.gan.report.possible_steps import PossibleSteps
+
+        return cls(
+            commands=commands, possible=PossibleSteps.of(faces, people=people, holdout_share=holdout_share)
+        )
+
+    def say_next(self, step: str) -> None:
+        """Print `step`, after what the operator of a private run should know about the steps that remain."""
+        if self.commands.is_private:
+            say(OUTSIDE_OF_EPSILON)
+        say_next(step)
+
+    def evaluation(self) -> Step:
+        if (count := self.possible.evaluated_count) is None:
+            return self.privacy_report()
+        evaluate = self.commands.evaluate(self.commands.evaluation_folder(), "--count", count)
+        if self.commands.registers_evaluation:
+            return Step(
+                "to measure the generator, and register the figures with its next batch, run ", evaluate
+            )
+        return Step(
+            "to measure the generator outside the run folder, so that nothing is registered, run ", evaluate
+        )
+
+    def privacy_report(self) -> Step:
+        if not self.possible.has_privacy_report:
+            return self.batch()
+        return Step(
+            "to test whether the generator reveals its training faces, run ",
+            self.commands.privacy_report(self.possible.filter_options),
+        )
+
+    def batch(self) -> Step:
+        from facechain.gan.report.run_commands import unused_path
+
+        options = self.possible.filter_options
+        produce = self.commands.produce(unused_path(self.commands.sibling("-batch")), options)
+        if options is None:
+            return Step(
+                "the data set is too small for the release filter (--reference), so a batch may contain copies of "
+                "training faces. To make one for your own eyes, run ",
+                produce,
+            )
+        return Step("to make a batch without the faces that are too close to a training face, run ", produce)
+
+
+def run_of(loaded: AnyGenerator) -> Path | None:
+    """Return the folder by which later commands find a trained generator, or None if it is built in or a loose file."""
+    from facechain.gan.faces.load_generator import find_generator, run_folder
+    from facechain.media.built_in_generators import built_in_generator
+
+    folder = loaded.path.parent
+    has_run = (run_folder(loaded.path) / "dataset.json").is_file() and loaded.path.stem == "generator"
+    if built_in_generator(loaded.digest) or not has_run or find_generator(folder) != loaded.path:
+        return None
+    return folder
+
+
+def _submission_options() -> list[str]:
+    """Return the options of the running command that `submit` needs too. A URL with a password is not repeated."""
+    arguments = click.get_current_context().meta.get(ARGUMENTS, ())
+    words = [part for word in arguments for part in (word.split("=", 1) if word.startswith("--") else [word])]
+    pairs = (pair for pair in pairwise(words) if pair[0] in {"--key", "--data-dir", "--api"})
+    return [
+        word for option, value in pairs if option != "--api" or "@" not in value for word in (option, value)
+    ]
+
+
+def say_after_batch(batch: Path, loaded: AnyGenerator | None) -> None:
+    """Print what follows `produce --no-submit`: a report if the generator `loaded` can have one, or else `submit`."""
+    from facechain.gan.faces.onnx_generator import OnnxGenerator
+    from facechain.gan.report.run_commands import RunCommands, command, unused_path
+
+    submit = Step("to register the batch, run ", command("submit", "--batch", batch, *_submission_options()))
+    if loaded is None or isinstance(loaded, OnnxGenerator) or (run := run_of(loaded)) is None:
+        say_next(submit)
+        return
+    commands = RunCommands(generator=run)
+    evaluation = None if (run / "evaluation.json").is_file() else commands.outside_evaluation(loaded.digest)
+    out = unused_path(commands.sibling("-report"), ".html")
+    report = commands.report(evaluation=evaluation, batch=batch, out=out)
+    say_next(Step("to see the run and this batch on one page before you submit it, run ", report))
