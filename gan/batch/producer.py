@@ -147,15 +147,19 @@ class BatchProducer:
             yield producer._complete_with_any_filter(run, on_progress)  # noqa: SLF001 - an instance of this class
 
     def _complete_with_any_filter(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
-        """Complete the run. If a repair gives another batch, try each older version of the release filter in turn.
+        """Complete the run. If a repair gives another batch or none, try each older version of the release filter in turn.
 
         A finished folder does not record its filter's version.
         """
         try:
             return self._complete(run, on_progress)
-        except CannotRepair:
+        except GpuUnavailableError:
+            raise  # the candidates stay for the next attempt
+        except (CannotRepair, ConfigError, FilterError):  # a stricter filter may leave too few images
             reference = self.description.reference
-            if reference is None or reference.version == FIRST_VERSION or run.is_written:
+            if reference is None or reference.version == FIRST_VERSION:
+                raise
+            if run.is_written or not is_damaged(run.out):
                 raise
         run.clear()  # a stopped attempt at this repair would be taken for another batch
         older = self._with_rules(replace(reference, version=reference.version - 1))

@@ -14,6 +14,8 @@ from facechain.gan.batch.unfinished_run import open_run, unfinished_folder
 from facechain.gan.clusters.clustering import ClusteringOptions
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.data.face_framing import framed_like_celeba_32
+from facechain.gan.errors import FilterError
+from facechain.gan.existing_images.image_folder import open_image_folder
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.faces.training_framing import framed_as_in_training
 from facechain.gan.filtering.build_release_filter import FIRST_VERSION, ReferenceFaces
@@ -118,6 +120,29 @@ def test_a_folder_that_an_older_filter_made_is_repaired(source, reference, tmp_p
     min(made).write_bytes(b"")
     assert produce(reference) == made
     assert not unfinished_folder(out).exists()
+
+
+def test_a_repair_tries_an_older_filter_if_the_current_one_leaves_too_few_images(source, reference, tmp_path):
+    real = write_faces(tmp_path / "real", surrounded(crops(), crops()[::-1, ::-1]))
+    images = tmp_path / "images"
+    images.mkdir()
+    for number, face in enumerate(crops()[:4]):
+        Image.fromarray(face).save(images / f"{number}.png")
+    folder = BatchSource.of_folder(open_image_folder(images), model=None)
+    options = ProduceOptions(count=4, seed=bytes(32), clustering=ClusteringOptions(clusters=1))
+    seeds, out = SeedStore(folder=tmp_path / "seeds"), tmp_path / "batch"
+
+    def produce(**version):
+        faces = replace(reference, path=real, **version)
+        setup = ProducerSetup(source=folder, options=options, seeds=seeds, reference=faces)
+        with setup.open(setup.describe(out)) as producer, producer.batch(out):
+            return {path: path.read_bytes() for path in (out / "images").iterdir()}
+
+    with pytest.raises(FilterError):
+        produce()
+    made = produce(version=2)
+    min(made).write_bytes(b"")
+    assert produce() == made
 
 
 def test_slightly_moved_copies_are_found_and_no_more_strangers_are_rejected(source, tmp_path):
