@@ -25,6 +25,7 @@ from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.privacy_report import privacy_lines
 
 from .next_steps import RunSteps
+from .produce_progress import announced_steps
 from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
@@ -241,13 +242,9 @@ def privacy_report(
     options = ReportOptions(
         generated=generated, probes=probes, false_match_rate=false_match_rate, verifier=verifier
     )
-    report = report_on(
-        run,
-        faces,
-        device=open_device(device, bf16=False),
-        options=options,
-        on_step=lambda step: say(f"{step} …"),
-    )
+    where = open_device(device, bf16=False)
+    with announced_steps(" …") as announce:
+        report = report_on(run, faces, device=where, options=options, on_step=announce)
     emit(report.to_json(), as_json=as_json, lines=privacy_lines(report, verbose=verbose))
     for warning in report.warnings:
         say_warning(warning)

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.common.generator_options import report_ingest_statistics
 from facechain.cli.common.output import columns, emit, facts, say, say_warning
-from facechain.cli.common.progress import bars
 from facechain.consensus.base.steps import Step
 
 from .next_steps import say_next
+from .produce_progress import moving_bars
 
 if TYPE_CHECKING:
     from facechain.gan.privacy.set_people import Separation
@@ -46,7 +46,7 @@ def check_set(
     folder = open_set(images, data, sheet, folders_are_people=folders_are_people)
     for remark in folder.statistics.remarks:
         say(f"{images.name}: {remark}")
-    with bars() as progress:
+    with moving_bars() as progress:
         real = open_comparison(
             folder,
             data,

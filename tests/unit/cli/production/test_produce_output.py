@@ -129,3 +129,13 @@ def test_images_too_small_for_a_watermark_get_advice_that_fits_the_command(capsy
     code, message = failure(capsys, "produce", "--no-submit", "--variety=low", "--out=batch", "--watermark")
     assert code == 3
     assert message.endswith("; run the command again without --watermark\n")
+
+
+def test_an_announced_step_keeps_reporting_its_seconds(drawn, monkeypatch, capsys):
+    monkeypatch.setattr(produce_progress, "TICK_SECONDS", 0.001)
+    with produce_progress.announced_steps(" …") as announce:
+        announce("attacks")
+        reports = iter(lambda: drawn.get(timeout=60)[0], None)
+        for _ in range(3):
+            assert "attacks, seconds elapsed:" in reports
+    assert capsys.readouterr().err == "attacks …\n"
