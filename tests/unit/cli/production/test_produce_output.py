@@ -16,7 +16,7 @@ from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.onnx_generators import write_generator
 
-PRODUCE = ("produce", "--no-submit", "--generator", "g.onnx", "--seed", "1", "--out", "batch")
+PRODUCE = ("produce", "--no-submit", "--generator", "g.onnx", "--model", "g", "--seed", "1", "--out", "batch")
 
 
 @pytest.fixture(autouse=True)
