@@ -30,6 +30,10 @@ class GpuFullError(GpuUnavailableError):
     """The GPU is out of memory, so a smaller micro-batch may help."""
 
 
+class TooFewImagesError(ConfigError):
+    """There are too few images for the clusters that the options ask for."""
+
+
 class DatasetError(ProducerError):
     """A data set is missing or empty, or contains a file that cannot be used."""
 

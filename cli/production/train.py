@@ -473,7 +473,7 @@ def _finish(
         distances = _evaluate(run, evaluate, stopped) if evaluate and result.finished else {}
     if distances is None:
         say("the generator is trained, but its evaluation was stopped")
-        return False
+    is_done, distances = result.finished and distances is not None, distances or {}
     person, verdict = run.person_guarantee(), run.verdict()
     content = {
         **_facts(run, result),
@@ -485,14 +485,14 @@ def _finish(
         "losses_settled": verdict.has_settled,
         "warnings": list(dict.fromkeys((*announced, *person.warnings))),
     }
-    with showing_result(finished=result.finished):
+    with showing_result(finished=is_done):
         emit(content, as_json=as_json, lines=training_lines(run, result, distances))
     for warning in person.warnings:
         if warning not in announced:
             say_warning(warning)
-    if result.finished:
+    if is_done:
         _say_verdict(verdict, advice, run, faces)
-    return result.finished
+    return is_done
 
 
 def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice, run: "TrainingRun", faces: "FaceSet") -> None:

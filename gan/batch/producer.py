@@ -27,6 +27,7 @@ from facechain.gan.errors import (
     GpuFullError,
     GpuUnavailableError,
     MissingPackageError,
+    TooFewImagesError,
 )
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.existing_images.private_names import keep_names
@@ -153,9 +154,7 @@ class BatchProducer:
         """
         try:
             return self._complete(run, on_progress)
-        except GpuUnavailableError:
-            raise  # the candidates stay for the next attempt
-        except (CannotRepair, ConfigError, FilterError):  # a stricter filter may leave too few images
+        except (CannotRepair, FilterError, TooFewImagesError):  # a stricter filter may leave too few images
             reference = self.description.reference
             if reference is None or reference.version == FIRST_VERSION:
                 raise
@@ -310,7 +309,7 @@ class BatchProducer:
 
     @contextmanager
     def _engine(self, description: BatchDescription, calls: WorkerCalls, *, stores: bool) -> Iterator[Engine]:
-        if not stores:
+        if not stores or self.mark is not None:  # marked images are stored by this process
             description = replace(description, store_url=None)
         if self.settings.is_on_ray:
             with open_ray_engine(

@@ -7,10 +7,9 @@ task to the next. It builds that filter from the data set itself, so real faces 
 
 from __future__ import annotations
 
-import hashlib
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from copy import deepcopy
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -111,7 +110,7 @@ class RayEngine:
         self._has_warned_of_store = False
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        with _store_under_test(self._work.store_url) as marker:
+        with _marking_store(self._work.store_url) as marker:
             yield from self._candidates(blocks, marker)
 
     def _candidates(self, blocks: range, marker: str | None) -> Iterator[Candidates]:
@@ -188,21 +187,17 @@ class RayEngine:
 
 
 @contextmanager
-def _store_under_test(url: str | None) -> Iterator[str | None]:
+def _marking_store(url: str | None) -> Iterator[str | None]:
     """Yield the path of a new file in a local store, by which workers can tell that they share it, or else None."""
-    store = None if url is None else ImageStore(url)
-    if store is None:
-        yield None
-    elif store.folder is not None:
-        make_folders(store.folder)
-        with temporary_file(str(store.folder)) as (marker, _):
-            yield marker
-    else:
-        try:
-            yield None
-        finally:
-            with suppress(ImageStoreError):  # the credentials may allow only writing
-                store.remove([hashlib.sha256(STORE_PROBE).digest()])
+    folder = None if url is None else ImageStore(url).folder
+    with ExitStack() as stack:
+        marker = None
+        if folder is not None:
+            marker = str(folder / uuid4().hex)  # no worker finds this one, in case only they can write there
+            with suppress(OSError):
+                make_folders(folder)
+                marker, _ = stack.enter_context(temporary_file(str(folder)))
+        yield marker
 
 
 def _check_store(url: str | None, marker: str | None) -> bool:
@@ -211,13 +206,12 @@ def _check_store(url: str | None, marker: str | None) -> bool:
         return True
     try:
         store = ImageStore(url)
-        if store.folder is None:
-            store.check()
-            store.put(STORE_PROBE)
-        else:
-            store.remove([store.put(STORE_PROBE + uuid4().bytes)])
+        store.check()
+        probe = store.put(STORE_PROBE + uuid4().bytes)
     except ImageStoreError as error:
         raise ImageStoreError(f"on a Ray worker: {error.message}", advice=error.advice) from error
+    with suppress(ImageStoreError):  # the credentials may allow only writing
+        store.remove([probe])
     return marker is None or Path(marker).exists()
 
 

@@ -7,7 +7,6 @@ task makes the comparison itself before it loads the work. That also means that 
 from __future__ import annotations
 
 import logging
-import pickle
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -41,7 +40,8 @@ class RayTasks:
 
         def start(*arguments: object, references: Sequence[object] = ()) -> Any:
             # As bytes, the work is not loaded before the check. In a list, Ray does not fetch what is referred to.
-            return remote.remote(self._version, pickle.dumps((function, arguments)), list(references))
+            work = ray.cloudpickle.dumps((function, arguments))
+            return remote.remote(self._version, work, list(references))
 
         return start
 

@@ -13,6 +13,7 @@ class RayError(Exception):
 
 
 class PretendedRay:
+    cloudpickle = pickle
     exceptions = SimpleNamespace(
         RayTaskError=RayError, OutOfMemoryError=RayError, WorkerCrashedError=RayError, NodeDiedError=RayError
     )

@@ -168,19 +168,19 @@ def test_a_ray_worker_with_other_reference_faces_or_another_generator_refuses(wo
     path = write_zip(faces, tmp_path / "faces.zip")
     make = partial(reference_filter, path, resolution=16, holdout_share=0.5, false_match_rate=1e-4)
     work = replace(work, make_filter=make, reference_digest=make().reference_digest)
-    assert len(ray_engine._render(uuid4(), work, 0).accepted) == 4
+    assert len(ray_engine._render(uuid4(), work, 0, None)[0].accepted) == 4
     write_zip(faces.subset(np.arange(len(faces)) >= 3), path)
     with pytest.raises(FilterError, match=r"reference faces.*Ray worker"):
-        ray_engine._render(uuid4(), work, 0)
+        ray_engine._render(uuid4(), work, 0, None)
     write_generator(work.generator, seed=1)
     with pytest.raises(CheckpointError, match=r"generator.*Ray worker"):
-        ray_engine._render(uuid4(), work, 0)
+        ray_engine._render(uuid4(), work, 0, None)
 
 
 def test_the_stage_names_what_the_workers_computed_with(work, tmp_path):
     class Tasks:
         def candidates(self, blocks):
-            return (ray_engine._render(uuid4(), work, block) for block in blocks)
+            return (ray_engine._render(uuid4(), work, block, None)[0] for block in blocks)
 
         def encode(self, indices, images, on_done):
             return ray_engine._encode_part(work, indices, images)
