@@ -38,6 +38,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     """
     from facechain.client.base.api_tokens import ask_node
     from facechain.client.base.newest_blocks import NEWEST_BLOCKS, newest_blocks
+    from facechain.node.maintenance.doctor_bucket_checks import examine_bucket
     from facechain.node.maintenance.doctor_peer_checks import examine_named_peers
     from facechain.node.maintenance.doctor_status_checks import examine_miner, examine_status
     from facechain.node.settings.last_start import is_own_api
@@ -53,6 +54,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool, verbose: bool = False)
     problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
     own_directory = data_dir.root if is_own_api(data_dir, api) else None
     findings = [*examine_miner(content), *examine_status(content, own_directory)]
+    findings += examine_bucket(content.get("uploads") or {})
     if (
         not content["peers"]
         or content.get("stale_tip")
@@ -125,6 +127,7 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
 
 def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     from facechain.consensus.audit.not_found_reliability import NO_PEERS, why_cut_off
+    from facechain.node.maintenance.doctor_bucket_checks import bucket_rows
     from facechain.node.maintenance.doctor_set_checks import set_rows
 
     sync, pool = content["sync"], content["mempool"]
@@ -155,6 +158,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
         ),
         ("published images", "not counted" if missing is None else f"{missing['count']:,} missing"),
         *set_rows(content.get("data_sets")),
+        *bucket_rows(content.get("uploads") or {}),
         ("mining", _mining_text(content)),
         *([] if witness is None else [("witness", f"{witness['state']}: {witness['text']}")]),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),

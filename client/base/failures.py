@@ -43,7 +43,7 @@ class Failure(StrEnum):
 _CODES: Final = {
     Failure.DROPPED: "connection-dropped",
     Failure.UNANSWERED: "no-connection bad-gateway request-timeout",
-    Failure.UNAVAILABLE: "internal wrong-offset storage-unavailable final-blocks-lost",
+    Failure.UNAVAILABLE: "internal wrong-offset storage-unavailable object-unreadable final-blocks-lost",
     Failure.REFUSED: "object-quota object-folder token-required",
     Failure.UNREADABLE: "file-changed batch-rejected",
     Failure.TOO_LARGE: "oversized proxy-oversized",

@@ -51,6 +51,8 @@ A persistent session gives up when it has used them all.
 """
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""
+_WORTH_WAITING: Final = frozenset({"busy", "object-unreadable", "storage-unavailable"})
+"""The codes of a node's refusals that usually pass, so that a transfer waits for them as for a dropped connection."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
 MAX_LINE_BYTES: Final = 2**16
 """Longest line accepted in a streaming response."""
@@ -293,11 +295,21 @@ class NodeSession:
         if not isinstance(error, NodeBusy | NodeRefused) or error.retry_after_seconds is None:
             return False
         seconds = max(error.retry_after_seconds, RETRY_SECONDS_MIN)
-        patience = self._proxy_patience_seconds if isinstance(error, ProxyBusy) else self._patience_seconds
-        if waited_seconds + seconds > patience:
+        if waited_seconds + seconds > self._patience_for(error):
             return False
         await asyncio.sleep(seconds)
         return True
+
+    def _patience_for(self, error: ClientError) -> float:
+        """Return for how many seconds a request that was refused with `Retry-After` is repeated.
+
+        A transfer waits longer than other requests, unless the caller has chosen less patience than a command has.
+        """
+        if isinstance(error, ProxyBusy):
+            return self._proxy_patience_seconds
+        if error.code in _WORTH_WAITING and self._proxy_patience_seconds >= COMMAND_PATIENCE_SECONDS:
+            return max(self._patience_seconds, sum(self._drop_delays_seconds))
+        return self._patience_seconds
 
     async def events(self) -> AsyncGenerator[tuple[str, Any], None]:
         """Yield the name and data of each server-sent event until the stream ends. The first is the current tip."""
@@ -476,7 +488,7 @@ def _node_error(status: int, code: str, message: str, seconds: float | None) -> 
         return NotFoundError(f"{code}: {message}")
     if status == _UNAVAILABLE:
         busy = NodeBusy(f"{code}: {message}", retry_after_seconds=seconds)
-        if code == "storage-unavailable":  # only the image store is down, and the message says what to do
+        if code in {"storage-unavailable", "object-unreadable"}:  # the message says what to do
             busy.advice = None
         return busy
     return NodeRefused(code, message, retry_after_seconds=seconds)

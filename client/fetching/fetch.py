@@ -567,4 +567,8 @@ def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str
     ):
         if names:
             yield f"{text}: {join_names(sorted(names))}"
+    unreadable = {stem: reason for stem, reason in files.unreadable.items() if stem not in files.saved}
+    for reason in dict.fromkeys(unreadable.values()):
+        names = sorted(files.name_of(stem) for stem in unreadable if unreadable[stem] == reason)
+        yield f"the node could not send {join_names(names)} ({reason})"
     yield from (f"cannot generate the missing portraits: {obstacle}" for obstacle in obstacles)

@@ -81,6 +81,8 @@ class ImageFiles:
         """Why an image's registration is false."""
         self.rejected: set[str] = set()
         """The images for which the node sent another file than the registered one."""
+        self.unreadable: dict[str, str] = {}
+        """The images that a node has but cannot read, with its reason."""
         self.replaced: list[str] = []
         self.deleted: list[str] = []
         self.undeleted: list[str] = []

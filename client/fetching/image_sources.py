@@ -113,7 +113,14 @@ async def _download_each(client: NodeApi, files: ImageFiles, images: Sequence[Ba
     """Request the files one by one, which makes the node ask its peers."""
 
     async def download(single: Sequence[BatchMember]) -> None:
-        if data := await client.image_object(single[0].record.file_hash):
+        try:
+            data = await client.image_object(single[0].record.file_hash)
+        except NodeBusy as error:
+            if error.code != "object-unreadable":
+                raise
+            files.unreadable[single[0].stem] = error.message
+            return
+        if data:
             await in_thread(files.add_downloads, single, [data])
 
     await _in_parallel(download, _steps(images, 1), SINGLE_REQUESTS_AT_ONCE)

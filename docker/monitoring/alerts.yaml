@@ -29,6 +29,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its S3-compatible image store"
           action: "node.log has the error; the node recovers by itself"
+      - alert: FacechainImageStoreRefusesReads
+        expr: facechain_bucket_refuses_reads == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "the bucket of {{ $labels.instance }} sends no files, so its images cannot be served"
+          action: "node.log has the error; allow the node to read objects"
+      - alert: FacechainErasuresOutstanding
+        expr: facechain_bucket_deletions_failed > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the bucket of {{ $labels.instance }} has not deleted {{ $value }} erased files"
+          action: "facechain doctor says what to do"
+      - alert: FacechainErasedVersionsRemain
+        expr: facechain_bucket_old_versions > 0
+        for: 3d
+        labels: {severity: warning}
+        annotations:
+          summary: "the bucket of {{ $labels.instance }} keeps old versions of erased files"
+          action: "add the lifecycle rule from 'Keep uploads in S3' in docs/operations.md"
       - alert: FacechainUploadsDamaged
         expr: facechain_objects_damaged > 0 or facechain_objects_lost > 0
         for: 15m

@@ -11,26 +11,33 @@ import contextlib
 import errno
 import hashlib
 import os
+import re
 import secrets
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import unquote
 
 from facechain.consensus.base.steps import Step
 from facechain.gan.errors import ImageStoreError, MissingPackageError
 from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.s3_errors import S3Error, S3Trouble
+from facechain.media.files.s3_folders import S3Client, S3Path
 from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.system.install_advice import install_advice
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20
 PARALLEL_UPLOADS: Final = 10
-"""Most requests to a bucket at a time. botocore keeps this many connections."""
+"""Most requests to a bucket at a time."""
 BUCKETS: Final = frozenset({"abfs", "abfss", "az", "gcs", "gs", "oci", "oss", "s3", "s3a"})
 """The fsspec protocols of object stores. These have no folders, and write each object atomically."""
 OTHER_STORE: Final = "use --store to keep the copies in another folder or in a bucket"
+
+_PASSWORD: Final = re.compile(r"//[^/:@]*:(.*?)@(?=[^@]*?(?:::|$))")
+"""Finds the password in a URL, even one with a slash that was not percent-encoded, as secret keys of S3 have."""
 
 
 class ImageStore:
@@ -43,24 +50,29 @@ class ImageStore:
     def __init__(self, url: str) -> None:
         import fsspec
 
+        self.url, self._shown = url, without_secrets(url)
         try:
             filesystem, root = fsspec.core.url_to_fs(url)
         except ImportError as error:
             raise MissingPackageError(
-                f"the image store {url} requires a package that is not installed ({error})",
+                f"the image store {self._shown} requires a package that is not installed ({error})",
                 advice=Step("for S3, ", install_advice("s3")),
-            ).with_values(expected="its package, such as s3fs for s3://", got=f"{url}: {error}") from error
-        except ValueError as error:
+            ).with_values(
+                expected="its package, such as s3fs for s3://", got=self._describe(error)
+            ) from error
+        except Exception as error:  # some file systems connect at once; see `check`
             raise ImageStoreError(
-                f"cannot open the image store {url}: {error}", advice="specify a folder or an fsspec URL"
-            ).with_values(expected="a folder or a URL fsspec knows", got=f"{url}: {error}") from error
-        self.url = url
+                f"cannot open the image store {self._describe(error)}",
+                advice="specify a folder or an fsspec URL",
+            ).with_values(expected="a folder or a URL fsspec knows", got=self._describe(error)) from error
         self._files: Any = filesystem
         self._root = str(root).rstrip("/")
         protocol = filesystem.protocol
         names = {protocol} if isinstance(protocol, str) else set(protocol)
         self._is_local = "file" in names
         self._has_buckets = not BUCKETS.isdisjoint(names)
+        if "s3" in names:
+            self._files = _S3Files()
 
     @property
     def folder(self) -> Path | None:
@@ -88,19 +100,31 @@ class ImageStore:
             return
         bucket = self._root.lstrip("/").partition("/")[0]
         try:
-            self._files.info(bucket)
+            self._files.info(self._root if isinstance(self._files, _S3Files) else bucket)
         except FileNotFoundError as error:
             raise ImageStoreError(
-                f"the bucket {bucket} does not exist in the image store",
+                f"the bucket {self._shown.partition('://')[2].partition('/')[0]} does not exist in the image store",
                 advice="check --store, or create the bucket",
             ) from error
-        except OSError:
-            return  # credentials may allow writing objects but not inspecting the bucket
         except Exception as error:  # each storage library has its own errors for credentials and connections
+            if _may_allow_writing(error):
+                return
             raise ImageStoreError(
-                f"cannot reach the image store {self.url}: {error}",
+                f"cannot reach the image store {self._describe(error)}",
                 advice="check the store's URL and your credentials",
-            ).with_values(got=f"{self.url}: {error}") from error
+            ).with_values(got=self._describe(error)) from error
+
+    def _describe(self, error: Exception) -> str:
+        """Return the store's URL and the cause of an error, for a message."""
+        cause = error.strerror if isinstance(error, S3Error) else error
+        return f"{self._shown}: {self._scrubbed(str(cause))}"
+
+    def _scrubbed(self, text: str) -> str:
+        """Remove the URL's password and query from a text, such as a library's message that quotes a part of the URL."""
+        if self._shown != self.url:
+            for secret in (*_PASSWORD.findall(self.url), self.url.partition("?")[2]):
+                text = text.replace(secret, "***").replace(unquote(secret), "***") if secret else text
+        return text
 
     def put(self, data: bytes) -> bytes:
         """Store `data` under its SHA-256 and return that hash, replacing a damaged file of that name.
@@ -150,7 +174,9 @@ class ImageStore:
             with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="delete") as pool:
                 list(pool.map(remove_one, waiting))
         except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot delete images from the image store {self.url}: {error}") from error
+            raise ImageStoreError(
+                f"cannot delete images from the image store {self._describe(error)}"
+            ) from error
         self._sync(listed)
 
     def _sync(self, names: Sequence[bytes]) -> None:
@@ -169,9 +195,9 @@ class ImageStore:
     def _write_error(self, error: Exception) -> ImageStoreError:
         is_full = isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}
         return ImageStoreError(
-            f"cannot write to the image store {self.url}: {error}",
+            f"cannot write to the image store {self._describe(error)}",
             advice=f"free some space, or {OTHER_STORE}" if is_full else f"check the store, or {OTHER_STORE}",
-        ).with_values(got=f"{self.url}: {error}")
+        ).with_values(got=self._describe(error))
 
     def _holds(self, path: str, data: bytes) -> bool:
         try:
@@ -205,19 +231,57 @@ class ImageStore:
         try:
             data: bytes = self._files.cat_file(path)
         except FileNotFoundError as error:
-            raise ImageStoreError(f"image {name.hex()} is not available in the store {self.url}").with_values(
-                got=name.hex()
-            ) from error
+            raise ImageStoreError(
+                f"image {name.hex()} is not available in the store {self._shown}"
+            ).with_values(got=name.hex()) from error
         except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot read the image store {self.url}: {error}").with_values(
-                got=f"{self.url}: {error}"
+            raise ImageStoreError(f"cannot read the image store {self._describe(error)}").with_values(
+                got=self._describe(error)
             ) from error
         actual = hashlib.sha256(data).digest()
         if actual != name:
             raise ImageStoreError(
-                f"the stored image {path} was altered: its SHA-256 is now {actual.hex()}"
+                f"the stored image {self._scrubbed(path)} was altered: its SHA-256 is now {actual.hex()}"
             ).with_values(expected=name.hex(), got=actual.hex())
         return data
+
+
+class _S3Files:
+    """The calls of fsspec that a store makes, sent through `S3Client` for its retries and its reading of errors."""
+
+    def __init__(self) -> None:
+        self._client = S3Client()
+
+    def info(self, path: str) -> None:
+        self._client.page(self._located(path), None, limit=1)
+
+    def pipe_file(self, path: str, data: bytes) -> None:
+        self._client.write(self._located(path), data)
+
+    def cat_file(self, path: str) -> bytes:
+        return self._client.read(self._located(path), None)
+
+    def rm_file(self, path: str) -> None:
+        self._client.delete(self._located(path))
+
+    @staticmethod
+    def _located(path: str) -> S3Path:
+        bucket, _, key = path.lstrip("/").partition("/")
+        return S3Path(bucket=bucket, key=key)
+
+
+def without_secrets(url: str) -> str:
+    """Return a store's URL without its user, its password and its query, which may be a token."""
+    if "://" not in url:
+        return url
+    return re.sub(r"(?<=//)[^/]*@", "", _PASSWORD.sub("//", url)).partition("?")[0]
+
+
+def _may_allow_writing(error: Exception) -> bool:
+    """Return whether a bucket that could not be inspected may still take objects, as with write-only credentials."""
+    if isinstance(error, S3Error):
+        return error.trouble not in {S3Trouble.CREDENTIALS, S3Trouble.OUTAGE}
+    return isinstance(error, OSError)
 
 
 def _write_local(final: str, data: bytes) -> None:

@@ -7,7 +7,6 @@ node is contacted. The caller submits the folder afterwards.
 
 from __future__ import annotations
 
-import re
 import secrets
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -66,7 +65,7 @@ from .folder import (
     write_records,
 )
 from .image_spool import ImageSpool, chunks, open_spool
-from .imagestore import ImageStore
+from .imagestore import ImageStore, without_secrets
 from .overlap import DescribedFaces, Overlap
 from .provenance import ProduceOptions, describe_batch
 from .selection import Progress, Selection, select_images
@@ -468,7 +467,7 @@ def _shareable(url: str) -> str | None:
     protocol, separator, _ = url.partition("://")
     if not separator or protocol.rpartition("::")[2] in {"file", "local"}:
         return None
-    return re.sub(r"(?<=//)[^/]*@", "", url).partition("?")[0]
+    return without_secrets(url)
 
 
 def _with_watermark(watermarks: Watermarks, image_and_code: tuple[Pixels, bytes]) -> Pixels | None:

@@ -1,16 +1,25 @@
 """Lists, reads and writes the files below an `s3://BUCKET/PREFIX` URL as if they were in a folder.
 
 It needs the extra `s3`. The server's address and the credentials come from the usual `AWS_*` variables and files.
+
+botocore repeats a request that was throttled or dropped. s3fs's own retries are off, because they would multiply with
+botocore's, and a silent server would take many minutes to fail. `S3Client` adds what botocore leaves out: it repeats a
+download that broke off, and reads the credentials again when they are refused.
 """
 
 from __future__ import annotations
 
-import errno
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+import math
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from copy import deepcopy
 from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from facechain.media.errors import ConfigError, FileRejected, MissingPackageError
 from facechain.media.formats.identification import MAX_FILE_BYTES
@@ -18,13 +27,31 @@ from facechain.media.system.install_advice import install_advice
 
 from .file_names import system_prefix_of
 from .file_sources import FILES_MAX, HEAD_BYTES
+from .s3_errors import S3Error, S3Trouble, code_of, is_broken_answer, s3_error, status_of, trouble_of
 
 SCHEME: Final = "s3://"
 KEY_BYTES_MAX: Final = 1_024
 CONNECTIONS: Final = 32
 """Most requests that are sent to the S3 server at the same time."""
-FOLDER_OPTIONS: Final = {"connect_timeout": 10, "read_timeout": 60, "max_pool_connections": CONNECTIONS}
+FOLDER_OPTIONS: Final = {"connect_timeout": 10, "read_timeout": 25, "max_pool_connections": CONNECTIONS}
 """The options of botocore with which a command reads and writes a folder. Timeouts are in seconds."""
+PATIENCE_SECONDS: Final = 30.0
+"""No request is begun again after this long. botocore's own retries may add 15 seconds."""
+BROKEN_ANSWERS_MAX: Final = 5
+"""How often a download may break off before it counts as failed."""
+QUESTION_SECONDS: Final = 5.0
+"""The time limit of a request that only finds out whether the server works."""
+RENEWAL_SECONDS: Final = 5.0
+"""The shortest time between two readings of the credentials, each of which sets up a new session."""
+FAULTY_FILES_MAX: Final = 3
+"""If the server fails for this many files in a row, a command takes that for an outage."""
+
+_MAY_BE_RENEWED: Final = frozenset({S3Trouble.CREDENTIALS, S3Trouble.FORBIDDEN})
+_ONE_FILE_ONLY: Final = frozenset(
+    {S3Trouble.MISSING, S3Trouble.ARCHIVED, S3Trouble.FORBIDDEN, S3Trouble.REJECTED, S3Trouble.FAULTY}
+)
+
+ResultT = TypeVar("ResultT")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,25 +92,25 @@ def location_of(given: Path | S3Path | str) -> Path | S3Path:
     return S3Path(bucket=bucket, key=key.rstrip("/"))
 
 
-class NoSuchKeyError(FileNotFoundError):
-    """The S3 bucket exists, but does not have the requested file."""
-
-
 class S3Client:
-    """A connection to S3, which several threads may share. Every failed request raises an OSError with its URL."""
+    """A connection to S3, which several threads may share. Every failed request raises an `S3Error`."""
 
-    def __init__(self, options: Mapping[str, object] = FOLDER_OPTIONS) -> None:
-        """Create the client with these options of botocore. It connects on first use."""
-        try:
-            import s3fs
-        except ImportError as error:
-            raise MissingPackageError(
-                f"the package needed for S3 is not installed ({error})", advice=install_advice("s3")
-            ) from error
-        self._files: Any = s3fs.S3FileSystem(
-            config_kwargs=dict(options), use_listings_cache=False, skip_instance_cache=True
-        )
-        self._files.retries = 1  # botocore already tries again
+    def __init__(
+        self, options: Mapping[str, object] = FOLDER_OPTIONS, *, waits_out_throttling: bool = True
+    ) -> None:
+        """Create the client with these options of botocore. It connects on first use.
+
+        A server turns `waits_out_throttling` off, and asks its own clients to wait instead.
+        """
+        self._options, self._waits_out_throttling = options, waits_out_throttling
+        self._files = _new_file_system(options)
+        self._lock = threading.Lock()
+        self._renewed_at = -math.inf
+        self._limited: object = None
+        """The client of botocore that has `_stop_after_second_timeout` registered."""
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return partial(S3Client, waits_out_throttling=self._waits_out_throttling), (self._options,)
 
     def sizes(self, folder: S3Path, *, prefix: str | None = None) -> Iterator[tuple[str, int]]:
         """Yield the relative name and the size in bytes of each file in a folder and its subfolders."""
@@ -102,10 +129,7 @@ class S3Client:
         Pass None as `token` for the first page. The returned token is None after the last page.
         """
         more = {} if token is None else {"ContinuationToken": token}
-        with _errors_naming(folder):
-            answer = self._files.call_s3(
-                "list_objects_v2", Bucket=folder.bucket, Prefix=folder.prefix + prefix, MaxKeys=limit, **more
-            )
+        answer = self._call(folder, "list_objects_v2", Prefix=folder.prefix + prefix, MaxKeys=limit, **more)
         files = [
             (item["Key"].removeprefix(folder.prefix), int(item["Size"]))
             for item in answer.get("Contents", ())
@@ -117,21 +141,139 @@ class S3Client:
         """Return the first `size_bytes` of a file. Return all of it if it is shorter, or if `size_bytes` is None."""
         if size_bytes == 0:
             return b""
-        with _errors_naming(file):
-            # Always request a range. Otherwise s3fs first asks for the size, and that error does not
-            # distinguish a missing key from a missing bucket.
-            return bytes(self._files.cat_file(str(file), start=0, end=size_bytes))
+        return self._request(file, partial(_download, file, size_bytes), is_object=True)
+
+    def is_readable(self, file: S3Path) -> bool:
+        """Return whether the server sends the first byte of a file within a few seconds."""
+        try:
+            self._repeated(partial(_download, file, 1, timeout=QUESTION_SECONDS))
+        except Exception:  # noqa: BLE001 - see `_request`
+            return False
+        return True
 
     def write(self, file: S3Path, data: bytes, media_type: str | None = None) -> bool:
         """Create or replace a file. Readers never see a part of it. Return whether the bucket keeps old versions."""
         more = {"ContentType": media_type} if media_type else {}
-        with _errors_naming(file):
-            answer = self._files.call_s3("put_object", Bucket=file.bucket, Key=file.key, Body=data, **more)
-        return "VersionId" in answer
+        return _shows_versions(self._call(file, "put_object", Key=file.key, Body=data, **more))
 
-    def delete(self, file: S3Path) -> None:
-        with _errors_naming(file):
-            self._files.call_s3("delete_object", Bucket=file.bucket, Key=file.key)
+    def delete(self, file: S3Path) -> bool:
+        """Delete a file. Return whether the bucket keeps old versions, so that the content is still there."""
+        return _shows_versions(self._call(file, "delete_object", Key=file.key))
+
+    def has_versions(self, file: S3Path) -> bool:
+        """Return whether any version of a file is left. This needs the permission `s3:ListBucketVersions`."""
+        answer = self._call(file, "list_object_versions", Prefix=file.key)
+        return bool(answer.get("Versions") or answer.get("IsTruncated"))
+
+    def _call(self, path: S3Path, operation: str, **parameters: object) -> Any:
+        def send(files: Any) -> Any:
+            return files.call_s3(operation, Bucket=path.bucket, **parameters)
+
+        return self._request(path, send, is_object="Key" in parameters)
+
+    def _request(self, path: S3Path, send: Callable[[Any], ResultT], *, is_object: bool) -> ResultT:
+        try:
+            return self._repeated(send)
+        except MemoryError:
+            raise
+        except Exception as error:  # s3fs, botocore and aiohttp each have their own exception types
+            trouble = self._trouble_with(path, error) if is_object else trouble_of(error)
+            raise s3_error(trouble, error, str(path)) from error
+
+    def _repeated(self, send: Callable[[Any], ResultT]) -> ResultT:
+        """Call `send` with the file system of s3fs, and again after a failure that may have passed."""
+        deadline, is_renewed, attempt = time.monotonic() + PATIENCE_SECONDS, False, 0
+        while True:
+            files, attempt = self._files, attempt + 1
+            try:
+                self._limit_timeouts(files.s3)
+                return send(files)
+            except Exception as error:
+                trouble = trouble_of(error)
+                if trouble in _MAY_BE_RENEWED and not is_renewed and self._renew(files):
+                    is_renewed = True
+                elif time.monotonic() >= deadline:
+                    raise
+                elif trouble is S3Trouble.THROTTLED and self._waits_out_throttling:
+                    time.sleep(1)
+                elif not is_broken_answer(error) or attempt >= BROKEN_ANSWERS_MAX:
+                    raise
+
+    def _limit_timeouts(self, client: Any) -> None:
+        if client is not self._limited:
+            with self._lock:
+                client.meta.events.register("needs-retry.s3", _stop_after_second_timeout, unique_id=__name__)
+                self._limited = client
+
+    def _renew(self, refused: object) -> bool:
+        """Replace the session whose request was `refused`, and return whether there is a newer one.
+
+        botocore renews the credentials of a role by itself, but reads a file of credentials once for each session.
+        """
+        with self._lock:
+            if self._files is refused and time.monotonic() >= self._renewed_at + RENEWAL_SECONDS:
+                self._files, self._renewed_at = _new_file_system(self._options), time.monotonic()
+            return self._files is not refused
+
+    def _trouble_with(self, file: S3Path, error: Exception) -> S3Trouble:
+        """Return what a failed request for one file means. If the error leaves that open, list the file to find out."""
+        trouble, is_signature = trouble_of(error), code_of(error) == "SignatureDoesNotMatch"
+        operation = getattr(error.__cause__, "operation_name", None)
+        is_refused_read = trouble is S3Trouble.FORBIDDEN and operation == "GetObject"
+        is_badly_signed_upload = is_signature and operation == "PutObject"
+        if not (trouble is S3Trouble.OUTAGE or is_refused_read or is_badly_signed_upload):
+            return trouble
+        try:
+            answer = self._files.call_s3(
+                "list_objects_v2", Bucket=file.bucket, Prefix=file.key, MaxKeys=1, timeout=QUESTION_SECONDS
+            )
+        except Exception:  # noqa: BLE001 - see `_request`
+            return trouble
+        if is_refused_read:  # Amazon answers 403 for a missing key, unless the whole bucket may be listed
+            is_listed = any(item["Key"] == file.key for item in answer.get("Contents", ()))
+            return trouble if is_listed else S3Trouble.MISSING
+        # The listing's signature was accepted, so the upload's was spoilt by its checksum, as at Google.
+        return S3Trouble.CHECKSUM if is_badly_signed_upload else S3Trouble.FAULTY
+
+
+def _new_file_system(options: Mapping[str, object]) -> Any:
+    try:
+        import fsspec
+        import s3fs
+    except ImportError as error:
+        raise MissingPackageError(
+            f"the package needed for S3 is not installed ({error})", advice=install_advice("s3")
+        ) from error
+    configured = fsspec.config.conf.get("s3", {}).get("config_kwargs", {})
+    files = s3fs.S3FileSystem(
+        config_kwargs=deepcopy({**options, **configured}), use_listings_cache=False, skip_instance_cache=True
+    )
+    files.retries = 1
+    return files
+
+
+def _stop_after_second_timeout(attempts: int, caught_exception: Exception | None, **_: object) -> None:
+    """End botocore's retries early for a silent server, where each takes as long as the timeout."""
+    from botocore.exceptions import ConnectTimeoutError, ReadTimeoutError
+
+    if attempts > 1 and isinstance(caught_exception, ConnectTimeoutError | ReadTimeoutError):
+        raise caught_exception
+
+
+def _download(file: S3Path, size_bytes: int | None, files: Any, *, timeout: float | None = None) -> bytes:
+    try:
+        # Always request a range. Otherwise s3fs first asks for the size, and that error does not
+        # distinguish a missing key from a missing bucket.
+        return bytes(files.cat_file(str(file), start=0, end=size_bytes, timeout=timeout))
+    except OSError as error:
+        if status_of(error) == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:  # the file has no first byte
+            return b""
+        raise
+
+
+def _shows_versions(answer: Mapping[str, Any]) -> bool:
+    """Return whether the answer to an upload or a deletion comes from a bucket that keeps old versions."""
+    return bool(answer.get("DeleteMarker")) or answer.get("VersionId", "null") not in {"", "null"}
 
 
 class S3Source:
@@ -149,12 +291,15 @@ class S3Source:
         """The size in bytes of each file in `names`."""
         self.names: tuple[str, ...] = ()
         self.litter: tuple[str, ...] = ()
+        self._faulty: set[str] = set()
+        """The files for which the server has failed since it last sent one."""
         self.refresh()
         if path.key and not self.sizes:
             parent = S3Path(bucket=path.bucket, key=path.key.rpartition("/")[0])
-            name, size = next(self.client.sizes(parent, prefix=path.name), ("", 0))
-            if name == path.name:
-                self._root, self.sizes, self.names = parent, {name: size}, (name,)
+            with suppress(PermissionError):  # a policy for `PREFIX/*` forbids listing `PREFIX` itself
+                name, size = next(self.client.sizes(parent, prefix=path.name), ("", 0))
+                if name == path.name:
+                    self._root, self.sizes, self.names = parent, {name: size}, (name,)
 
     def refresh(self) -> None:
         """List the files of a folder again."""
@@ -179,42 +324,20 @@ class S3Source:
         return self._start_of(name, HEAD_BYTES)
 
     def _start_of(self, name: str, size_bytes: int) -> bytes:
-        """Read the first `size_bytes` of a file in S3. Raise FileRejected if it is missing or forbidden.
+        """Read the first `size_bytes` of a file in S3. Raise FileRejected if the trouble is with this file only.
 
-        A server failure raises ConnectionError instead, because no other file could be read either.
+        Raise ConnectionError if no other file could be read either.
         """
         try:
-            return self.client.read(self._root / name, size_bytes if self.sizes[name] else 0)
-        except (FileNotFoundError, PermissionError) as error:
+            data = self.client.read(self._root / name, size_bytes if self.sizes[name] else 0)
+        except S3Error as error:
+            if error.trouble is S3Trouble.FAULTY:
+                self._faulty.add(name)
+            if error.trouble not in _ONE_FILE_ONLY or len(self._faulty) >= FAULTY_FILES_MAX:
+                raise ConnectionError(None, error.strerror, error.filename) from error
             raise FileRejected(f"cannot read {self.describe(name)}: {error.strerror}") from error
+        self._faulty.clear()
+        return data
 
     def describe(self, name: str) -> str:
         return str(self._root / name)
-
-
-@contextmanager
-def _errors_naming(path: S3Path) -> Iterator[None]:
-    try:
-        yield
-    except FileNotFoundError as error:
-        kind = NoSuchKeyError if _error_code(error) == "NoSuchKey" else FileNotFoundError
-        raise kind(errno.ENOENT, "No such bucket or object", str(path)) from error
-    except PermissionError as error:
-        raise PermissionError(
-            None, f"S3 refused the request ({error}); check the credentials", str(path)
-        ) from error
-    except MemoryError:
-        raise
-    except Exception as error:  # s3fs, botocore and aiohttp each have their own exception types
-        reason = f"The request to S3 failed ({error}); check the AWS_* variables, and run the command again"
-        raise ConnectionError(None, reason, str(path)) from error
-
-
-def _error_code(error: Exception) -> str | None:
-    """Return the S3 error code behind an s3fs exception, or None.
-
-    The exception's type is not enough: it is FileNotFoundError for a missing bucket as well as a missing
-    file.
-    """
-    response = getattr(error.__cause__, "response", None)
-    return response.get("Error", {}).get("Code") if isinstance(response, dict) else None

@@ -234,6 +234,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "equivocations": "The equivocations seen since the node started.",
         "images": "How many files are stored here (`held`), and how many of them were `fetched` from peers.",
         "uploads": "The uploaded files. `capacity_bytes` is the quota, or less if the disk is smaller.",
+        "uploads.bucket": "The state of the S3 bucket, if the node has one. Erased files count as `deletions_pending` "
+        "until the bucket has deleted them, and then as `old_versions` for as long as it may keep a version.",
     },
     "get_checkpoints": {
         "administrators_changed": "The heights at which the administrators changed.",
@@ -368,6 +370,7 @@ gives the number to use. |
 | 503 | `certificate-expired`, `signing-failed`, `time-stamp-unavailable` | The node cannot sign: its certificate \
 has expired, a signing command failed, or its timestamp authority did not return a timestamp. |
 | 503 | `store-unavailable`, `storage-unavailable` | The node's disk, or the bucket with its images, is failing. |
+| 503 | `object-unreadable` | The bucket cannot send this one file, for example because it is archived. |
 | 503 | `final-blocks-lost` | The node has lost final blocks, and accepts no new statements until they are restored or abandoned. |
 | 507 | `object-quota`, `object-folder` | The quota for uploads is used up, or the disk is full. |
 

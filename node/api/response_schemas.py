@@ -243,9 +243,15 @@ batches_waiting=FLAG,
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
             uploads=maybe(
                 record(
-                    "quota_bytes", "nearly_full", "available",
+                    "quota_bytes", "nearly_full", "available", "bucket",
                     bytes=NUMBER, quota_bytes=NUMBER, capacity_bytes=NUMBER, max_file_bytes=NUMBER, nearly_full=FLAG,
                     available=FLAG,
+                    bucket=maybe(
+                        record(
+                            deletions_pending=NUMBER, deletions_failed=NUMBER, keeps_versions=FLAG,
+                            old_versions=NUMBER, refuses_reads=FLAG, unreadable_files=NUMBER,
+                        )
+                    ),
                 )
             ),
         ),

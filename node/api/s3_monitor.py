@@ -7,7 +7,8 @@ import logging
 import time
 from typing import Final
 
-from facechain.node.image_store.storage.s3_bucket import S3Bucket, StorageUnavailable
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_files import BucketFiles
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 
 STEP_SECONDS: Final = 2.0
@@ -29,7 +30,8 @@ async def maintain_bucket(files: UploadedFiles) -> None:
         return
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(_keep_comparing(files), name="compare-bucket")
-        await _keep_maintaining(files, files.remote.bucket)
+        tasks.create_task(_keep_checking(files.remote), name="check-bucket")
+        await _keep_maintaining(files, files.remote)
 
 
 async def _keep_comparing(files: UploadedFiles) -> None:
@@ -48,8 +50,21 @@ async def _keep_comparing(files: UploadedFiles) -> None:
             await asyncio.sleep(COMPARE_SECONDS)
 
 
-async def _keep_maintaining(files: UploadedFiles, bucket: S3Bucket) -> None:
-    probe_at = 0.0
+async def _keep_checking(remote: BucketFiles) -> None:
+    """Find out whether the bucket still sends files, and whether the old versions of erased files have expired."""
+    while True:
+        try:
+            if remote.bucket.is_available:
+                await asyncio.to_thread(remote.check_reads)
+            while remote.bucket.is_available and await asyncio.to_thread(remote.check_old_versions):
+                pass
+        except Exception:  # noqa: BLE001 - a bucket problem must not stop the node
+            _log.exception("could not check the image store")
+        await asyncio.sleep(PROBE_SECONDS)
+
+
+async def _keep_maintaining(files: UploadedFiles, remote: BucketFiles) -> None:
+    bucket, probe_at = remote.bucket, 0.0
     while True:
         try:
             if not bucket.is_available or time.monotonic() >= probe_at:
@@ -57,9 +72,9 @@ async def _keep_maintaining(files: UploadedFiles, bucket: S3Bucket) -> None:
                 probe_at = time.monotonic() + PROBE_SECONDS
             if await asyncio.to_thread(files.maintain):
                 continue
-        except StorageUnavailable:  # the bucket has logged it
-            if bucket.is_available:  # access was denied, which will not change soon
-                await asyncio.sleep(PROBE_SECONDS)
+        except StorageUnavailable as error:  # the bucket has logged it
+            if bucket.is_available:
+                await asyncio.sleep(min(error.wait_seconds or 0, PROBE_SECONDS))
         except Exception:  # noqa: BLE001 - a bucket problem must not stop the node
             _log.exception("could not maintain the image store")
             await asyncio.sleep(PROBE_SECONDS)

@@ -47,6 +47,7 @@ from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.instance_lock import LOCK_NAME
 from facechain.node.store.lmdb_file_check import DATA_NAME
 
+from .doctor_bucket_checks import examine_bucket
 from .doctor_findings import DoctorFinding, good, problem, warning
 from .doctor_peer_checks import examine_named_peers, probe_peer
 from .find_and_stop_node import process_using_store
@@ -222,7 +223,7 @@ def examine_peers(
 
 
 def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Check that there is space for uploaded images, and that their S3 bucket, if any, is available.
+    """Check that there is space for uploaded images, and that their S3 bucket, if any, is healthy.
 
     `uploads` is the section of that name in a running node's status.
     """
@@ -237,9 +238,7 @@ def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         )
     else:
         yield warning("uploads", found, "raise the uploaded_images_mib setting and restart the node")
-    if not uploads["available"]:
-        advice = "check the S3 server, the bucket and the AWS_* variables; node.log has the error"
-        yield problem("image store", "not available, so images cannot be uploaded or served", advice)
+    yield from examine_bucket(uploads)
 
 
 def _folder(config: NodeConfig) -> DoctorFinding:

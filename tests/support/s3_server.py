@@ -1,6 +1,11 @@
-"""A real S3 server on loopback, SeaweedFS, behind a relay that a test can close to cause an outage."""
+"""A real S3 server on loopback, SeaweedFS, behind a relay that a test can close to cause an outage.
+
+`FaultyProxy` adds the errors of other providers, which SeaweedFS does not give on demand.
+"""
 
 import contextlib
+import http.client
+import http.server
 import json
 import os
 import select
@@ -43,6 +48,55 @@ class _Pipe(socketserver.BaseRequestHandler):
                     if not data or self.server.is_down:
                         return
                     other[end].sendall(data)
+
+
+CUT = "send half of the answer, and close the connection"
+SILENT = "never answer"
+
+
+class FaultyProxy(http.server.ThreadingHTTPServer):
+    """Passes requests on to a local port, unless `fault(request)` returns CUT, SILENT or (status, code, message)."""
+
+    def __init__(self, target: tuple[str, int]) -> None:
+        super().__init__(("127.0.0.1", 0), _Request)
+        self.target = target
+        self.fault = lambda _request: None
+        self.url = f"http://127.0.0.1:{self.server_address[1]}"
+
+
+class _Request(http.server.BaseHTTPRequestHandler):
+    server: FaultyProxy
+    protocol_version = "HTTP/1.1"
+
+    def log_message(self, *_) -> None:
+        pass
+
+    def pass_on(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.kind = "LIST" if self.command == "GET" and "prefix=" in self.path else self.command
+        fault = self.server.fault(self)
+        if fault == SILENT:
+            self.rfile.read()
+            return
+        if isinstance(fault, tuple):
+            status, code, message = fault
+            headers, content = [], f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode()
+        else:
+            with contextlib.closing(http.client.HTTPConnection(*self.server.target)) as far:
+                far.request(self.command, self.path, body, dict(self.headers))
+                answer = far.getresponse()
+                status, headers, content = answer.status, answer.getheaders(), answer.read()
+        with contextlib.suppress(OSError):
+            self.send_response_only(status)
+            for name, value in headers:
+                if name.lower() not in {"content-length", "transfer-encoding"}:
+                    self.send_header(name, value)
+            self.send_header("Content-Length", str(len(content)))
+            self.send_header("Connection", "close")
+            self.end_headers()
+            self.wfile.write(content[: len(content) // 2] if fault == CUT else content)
+
+    do_GET = do_PUT = do_DELETE = pass_on  # noqa: N815 - the names that the server looks for
 
 
 def environment(url: str) -> dict[str, str]:

@@ -29,6 +29,7 @@ from facechain.media.marks.iscc_parser import (
 from facechain.media.marks.manifest_parser import FINGERPRINT, Manifest, find_store, read_manifest
 from facechain.media.system.file_access import open_descriptor
 from facechain.node.image_store.storage.hashed_files import FILE_MODE
+from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
 from facechain.node.image_store.storage.s3_files import FILES_PER_STEP, BucketFiles
 
 from .limits import MANIFESTS_PER_STEP
@@ -105,13 +106,15 @@ class ManifestIndex:
         remaining = FILES_PER_STEP
         for first, changes in enumerate(list(remote.index.changes)):
             if self._seen_remote.get(first) != changes:
-                new = self._unknown(first, remote.index.stored(first, before_s=math.inf))
-                files = ((digest, remote.get(digest)) for digest in new[:remaining])
+                unknown = self._unknown(first, remote.index.stored(first, before_s=math.inf))
+                new = [digest for digest in unknown if digest not in remote.unreadable]
+                files = ((digest, _read_if_possible(remote, digest)) for digest in new[:remaining])
                 self._add([_rows_in(digest, data) for digest, data in files if data is not None])
                 if len(new) > remaining:
                     return False
                 remaining -= len(new)
-                self._seen_remote[first] = changes
+                if remote.unreadable.isdisjoint(unknown):  # otherwise they are indexed once they can be read
+                    self._seen_remote[first] = changes
         return True
 
     def forget(self, digests: Collection[bytes]) -> None:
@@ -210,6 +213,13 @@ def _rows_of(digest: bytes, path: str) -> bytes:
         return _rows_in(digest, Path(path).read_bytes())
     except FileNotFoundError:
         return b""  # deleted meanwhile; leave it unindexed in case it returns
+
+
+def _read_if_possible(remote: BucketFiles, digest: bytes) -> bytes | None:
+    try:
+        return remote.get(digest)
+    except ObjectUnreadable:
+        return None
 
 
 def _rows_in(digest: bytes, data: bytes) -> bytes:

@@ -28,7 +28,7 @@ from facechain.node.image_store.due.regenerated_portraits import RegeneratedPort
 from facechain.node.image_store.storage.attached_files import WrongContentError, unfinished_image
 from facechain.node.image_store.storage.fetched_cache import FetchedImages
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
-from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, StorageUnavailable
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
 from facechain.node.sync.byte_rate_limit import ByteAllowance
@@ -174,14 +174,25 @@ class ImageFileStore:
         return None if digest in self._hidden else self._read(digest, size)
 
     def get_each(self, digests: Sequence[bytes]) -> Iterator[bytes | None]:
-        """Yield the result of `get` for each hash, reading the chain once for each group of files."""
+        """Yield the result of `get` for each hash, reading the chain once for each group of files.
+
+        A file that the bucket cannot send is None too, so that it does not hold up the others.
+        """
         for start in range(0, len(digests), FILES_PER_LOOK_UP):
             some = digests[start : start + FILES_PER_LOOK_UP]
             hidden = self._hidden.among(some)
-            yield from (None if digest in hidden else self._read(digest, -1) for digest in some)
+            for digest in some:
+                try:
+                    yield None if digest in hidden else self._read(digest, -1)
+                except ObjectUnreadable:
+                    yield None
 
     def _read(self, digest: bytes, size: int) -> bytes | None:
-        data = self.files.get(digest, size=size)
+        try:
+            data = self.files.get(digest, size=size)
+        except ObjectUnreadable:
+            if self._fetched is None or (data := self._fetched.get(digest, size=size)) is None:
+                raise
         return self._fetched.get(digest, size=size) if data is None and self._fetched is not None else data
 
     def __contains__(self, digest: bytes) -> bool:
@@ -473,10 +484,10 @@ def storage_error(error: OSError, size: int) -> ApiProblem:
 
 
 def storage_unavailable(error: StorageUnavailable) -> ApiProblem:
-    """Return the 503 error for a request that needs the S3 bucket while it is unreachable."""
-    return ApiProblem(
-        503, "storage-unavailable", str(error), headers={"Retry-After": str(RETRY_AFTER_SECONDS)}
-    )
+    """Return the 503 error for a request that the S3 bucket has failed or refused."""
+    code = "object-unreadable" if isinstance(error, ObjectUnreadable) else "storage-unavailable"
+    seconds = error.wait_seconds or RETRY_AFTER_SECONDS
+    return ApiProblem(503, code, str(error), headers={"Retry-After": str(seconds)})
 
 
 def media_type(data: bytes) -> str:

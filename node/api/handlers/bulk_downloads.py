@@ -10,6 +10,7 @@ from aiohttp import web
 
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.parameters import read_hashes
+from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.wire.length_prefixed_files import join_objects
 
 from .server_config_and_context import context_of
@@ -31,9 +32,13 @@ async def post_download_objects(request: web.Request) -> web.Response:
 
 def _read_files(objects: ImageFileStore | None, digests: Sequence[bytes]) -> Iterator[bytes]:
     size_bytes, deadline = 0, time.monotonic() + RESPONSE_SECONDS
-    for found in [None] * len(digests) if objects is None else objects.get_each(digests):
-        data = found or b""
-        yield data
-        size_bytes += len(data)
-        if size_bytes >= RESPONSE_BYTES or time.monotonic() > deadline:
-            return
+    try:
+        for found in [None] * len(digests) if objects is None else objects.get_each(digests):
+            data = found or b""
+            yield data
+            size_bytes += len(data)
+            if size_bytes >= RESPONSE_BYTES or time.monotonic() > deadline:
+                return
+    except StorageUnavailable:
+        if not size_bytes:  # otherwise the client gets what was read, and asks for the rest
+            raise

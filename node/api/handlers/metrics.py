@@ -44,6 +44,13 @@ UPLOAD_GAUGES = (
     ("nearly_full", "1 while uploaded images use 80% or more of the capacity"),
     ("available", "0 while the S3-compatible image store is not responding"),
 )
+BUCKET_GAUGES = (
+    ("deletions_pending", "Erased files that are no longer served, but are still in the S3 bucket"),
+    ("deletions_failed", "Erased files that the S3 bucket failed or refused to delete"),
+    ("old_versions", "Erased files of which the S3 bucket may still have an old version"),
+    ("refuses_reads", "1 while the S3 bucket answers, but sends no files"),
+    ("unreadable_files", "Single files that the S3 bucket does not send, such as archived ones"),
+)
 SYNC_GAUGES = (
     ("behind_by", "Blocks by which this node is behind the best available chain"),
     ("bodies_missing", "Block bodies of the best available chain that are still missing"),
@@ -172,6 +179,8 @@ def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
     if uploads := uploads_view(objects):
         for name, about in UPLOAD_GAUGES:
             yield gauge(f"uploads_{name}", about, uploads[name])
+        for name, about in BUCKET_GAUGES if uploads["bucket"] else ():
+            yield gauge(f"bucket_{name}", about, uploads["bucket"][name])
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:

@@ -44,6 +44,7 @@ from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.exchange.on_demand import FetchBusy, OnDemandFetcher
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.comparison_thumbnails import References
+from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
 from facechain.node.index.stale_statements import StaleStatements
 from facechain.node.index.stale_withdrawals import StaleWithdrawals
 from facechain.node.proofs.absence import AbsenceProver
@@ -218,10 +219,17 @@ class ApiContext:
         Raises:
             ApiProblem: 503 `busy`, if the peers cannot be asked now.
         """
-        objects, on_demand = self.objects, self.config.on_demand
-        data = None if objects is None else await self.reader.transfer(lambda: objects.get(digest))
-        if data is not None or on_demand is None:
-            return data
+        objects = self.objects
+        try:
+            data = None if objects is None else await self.reader.transfer(lambda: objects.get(digest))
+        except ObjectUnreadable:
+            if (data := await self._from_peers(digest, encrypted=encrypted)) is None:
+                raise
+        return await self._from_peers(digest, encrypted=encrypted) if data is None else data
+
+    async def _from_peers(self, digest: bytes, *, encrypted: bool) -> bytes | None:
+        if (on_demand := self.config.on_demand) is None:
+            return None
         try:
             return await on_demand.fetch(digest, encrypted=encrypted)
         except FetchBusy as error:
@@ -229,7 +237,7 @@ class ApiContext:
 
     async def file_to_compare(self, digest: bytes) -> bytes | None:
         """Return a published file as `image_file` does, but None if the peers cannot be asked now."""
-        with suppress(ApiProblem):
+        with suppress(ApiProblem, ObjectUnreadable):
             return await self.image_file(digest, encrypted=False)
         return None
 

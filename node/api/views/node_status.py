@@ -129,6 +129,7 @@ def uploads_view(objects: ImageFileStore | None) -> JsonObject | None:
         "max_file_bytes": objects.max_file_bytes,
         "nearly_full": space.is_nearly_full,
         "available": remote is None or remote.bucket.is_available,
+        "bucket": None if remote is None else asdict(remote.health()),
     }
 
 

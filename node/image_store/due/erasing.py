@@ -129,7 +129,12 @@ class Eraser:
                 due = None if affected.isdisjoint(parts) else DueDeletion.read(chain, parts)
             deleted += 0 if due is None else due.carry_out(attached)
             deleted += self._erase_attached(batch, gone)
-        if deleted:
+        remote = self._folders.uploaded.remote
+        if deleted and remote is not None:  # the bucket's own log says what became of them
+            _log.info(
+                "stopped serving erased files (%d in total); their removal from the bucket follows", deleted
+            )
+        elif deleted:
             _log.info("deleted erased files and reference copies (%d in total)", deleted)
         self._warn_of_emptied(thinned)
 

@@ -11,9 +11,10 @@ import logging
 import sqlite3
 import threading
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Container, Iterable, Iterator
+from contextlib import closing, contextmanager
 from enum import IntEnum
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -30,6 +31,7 @@ CREATE TABLE IF NOT EXISTS files (
     digest BLOB PRIMARY KEY, state INTEGER NOT NULL, size INTEGER NOT NULL, added_s REAL NOT NULL, head BLOB
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS unsettled ON files (state) WHERE state != 0;
+CREATE TABLE IF NOT EXISTS old_versions_1 (digest BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 
 _TOTALS: Final = """
@@ -87,6 +89,10 @@ class BucketIndex:
         """Where the listing of the bucket continues, while the index is incomplete."""
         self.count = 0
         self.size_bytes = 0
+        self.deleting_count = 0
+        """The number of files that are still to be deleted from the bucket."""
+        self.old_version_count = 0
+        """The number of deleted files of which the bucket may still have an old version."""
         self.changes = [0] * 256
         """Counts the files added since start-up, so that a reader can tell where to look for new ones.
 
@@ -128,15 +134,26 @@ class BucketIndex:
         query = "SELECT digest FROM files WHERE digest BETWEEN ? AND ? AND state = 0 AND added_s < ?"
         return [row[0] for row in self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32, before_s)]
 
-    def unsettled(self, limit: int) -> list[bytes]:
+    def some_stored(self, start: bytes, limit: int) -> list[bytes]:
+        """Return the hashes of up to `limit` stored files, from the hash `start` on and then from the lowest."""
+        query = "SELECT digest FROM files WHERE digest >= ? AND state = 0 LIMIT ?"
+        rows = [*self._rows(query, start, limit), *self._rows(query, b"", limit)]
+        return list(dict.fromkeys(row[0] for row in rows))[:limit]
+
+    def unsettled(self, limit: int, *, skip: Container[bytes] = ()) -> list[bytes]:
         """Return the hashes of up to `limit` files with a pending write or deletion. Deletions come first."""
-        query = "SELECT digest FROM files WHERE state != 0 ORDER BY state DESC LIMIT ?"
-        return [row[0] for row in self._rows(query, limit)]
+        query = "SELECT digest FROM files WHERE state != 0 ORDER BY state DESC"
+        with self._transaction() as database, closing(database.execute(query)) as rows:
+            return list(islice((digest for (digest,) in rows if digest not in skip), limit))
 
     def begin_write(self, digest: bytes, data: bytes) -> None:
         """Record that a new file is about to be uploaded to S3, so that the upload is checked after a crash."""
         row = (digest, ObjectState.WRITING, len(data), time.time(), data[:HEAD_BYTES])
-        self._rows("INSERT OR REPLACE INTO files VALUES (?, ?, ?, ?, ?)", *row)
+        with self._transaction() as database:
+            query = "SELECT count(*) FROM files WHERE digest = ? AND state = 2"
+            self.deleting_count -= database.execute(query, (digest,)).fetchone()[0]
+            database.execute("INSERT OR REPLACE INTO files VALUES (?, ?, ?, ?, ?)", row)
+            self._forget_old_version(database, digest)
 
     def confirm_write(self, digest: bytes) -> None:
         """Record that a file's upload to S3 has succeeded. Do nothing if the file was deleted in the meantime."""
@@ -181,14 +198,36 @@ class BucketIndex:
                 row = database.execute(query, (digest,)).fetchone()
                 if row is not None or not self._is_listed:
                     database.execute("INSERT OR REPLACE INTO files VALUES (?, 2, 0, 0, NULL)", (digest,))
+                    self.deleting_count += row is None or row[0] != ObjectState.DELETING
                 if row is not None and row[0] == ObjectState.STORED:
                     self.count -= 1
                     self.size_bytes -= row[1]
             return before - self.count
 
-    def forget(self, digest: bytes, state: ObjectState) -> None:
-        """Remove a file's entry if it still has the given `state`."""
-        self._rows("DELETE FROM files WHERE digest = ? AND state = ?", digest, state)
+    def forget(self, digest: bytes, state: ObjectState, *, has_old_version: bool = False) -> None:
+        """Remove a file's entry if it still has the given `state`, and note whether the bucket keeps a version of it."""
+        with self._transaction() as database:
+            query = "DELETE FROM files WHERE digest = ? AND state = ?"
+            if database.execute(query, (digest, state)).rowcount and state is ObjectState.DELETING:
+                self.deleting_count -= 1
+            if has_old_version:
+                query = "INSERT OR IGNORE INTO old_versions_1 VALUES (?)"
+                self.old_version_count += database.execute(query, (digest,)).rowcount
+
+    def some_old_versions(self, limit: int) -> list[bytes]:
+        """Return a random choice of the deleted files of which the bucket may still have an old version."""
+        return [
+            row[0] for row in self._rows("SELECT digest FROM old_versions_1 ORDER BY random() LIMIT ?", limit)
+        ]
+
+    def forget_old_version(self, digest: bytes) -> None:
+        """Record that the bucket has no version of a deleted file any more."""
+        with self._transaction() as database:
+            self._forget_old_version(database, digest)
+
+    def _forget_old_version(self, database: sqlite3.Connection, digest: bytes) -> None:
+        query = "DELETE FROM old_versions_1 WHERE digest = ?"
+        self.old_version_count -= database.execute(query, (digest,)).rowcount
 
     def close(self) -> None:
         with self._lock:
@@ -248,8 +287,14 @@ class BucketIndex:
             row = database.execute("SELECT is_listed FROM bucket WHERE url = ?", (self._url,)).fetchone()
             if row is None:
                 database.execute("DELETE FROM files")
+                database.execute("DELETE FROM old_versions_1")
                 database.execute("DELETE FROM bucket")
                 database.execute("INSERT INTO bucket VALUES (?, 0)", (self._url,))
         self._is_listed = bool(row and row[0])
         self.count, self.size_bytes = database.execute("SELECT count, size FROM totals").fetchone()
+        query = (
+            "SELECT count(*) FROM files WHERE state != 0 AND state = 2"  # the first term selects the index
+        )
+        (self.deleting_count,) = database.execute(query).fetchone()
+        (self.old_version_count,) = database.execute("SELECT count(*) FROM old_versions_1").fetchone()
         return database

@@ -379,8 +379,9 @@ class UploadedFiles(HashedFiles):
         """
         if self.remote is None:
             return False
-        doubted = self.awaited(self.remote.index.unsettled(FILES_PER_STEP))
-        has_more = self.remote.maintain()
+        due = self.remote.due()
+        doubted = self.awaited(due)
+        has_more = self.remote.maintain(due)
         self._correct(doubted)
         if has_more:
             return True

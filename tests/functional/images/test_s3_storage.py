@@ -2,25 +2,34 @@
 
 import asyncio
 import json
+import math
+import re
 import secrets
 import shutil
+import threading
+from dataclasses import asdict
 from functools import cache
+from types import SimpleNamespace
 
 import aiohttp
 import pytest
 
-from facechain.client import AsyncNodeClient, UploadResult
+from facechain.client import AsyncNodeClient, UploadResult, read_link
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
 from facechain.media.anonymization import ALIGNED, anonymize_files
-from facechain.media.files.s3_folders import S3Client
+from facechain.media.files import s3_folders
+from facechain.media.files.s3_errors import CHECKSUM_SETTING, S3Error, S3Trouble
+from facechain.media.files.s3_folders import S3Client, location_of
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
-from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
+from facechain.node.image_store.storage import s3_bucket, s3_files
+from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, StorageUnavailable
 from facechain.node.image_store.storage.s3_files import BucketFiles
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.maintenance.backups.backup import back_up
+from facechain.node.maintenance.doctor_bucket_checks import examine_bucket
 from facechain.node.maintenance.doctor_checks import examine_uploads
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
@@ -34,11 +43,15 @@ from support.mirrors import publish
 from support.output_folder import write_decisions
 from support.photographs import file_of, scene
 from support.pictures import describe, make_picture
-from support.s3_server import environment, s3_server
+from support.s3_server import ACCESS_KEY, CUT, SECRET_KEY, SILENT, FaultyProxy, environment, s3_server
 
 pytestmark = [pytest.mark.s3, pytest.mark.skipif(not shutil.which("weed"), reason="needs SeaweedFS")]
 
 ONE, TWO, THREE = (make_picture(number) for number in range(3))
+SLOW_DOWN = 503, "SlowDown", "Please reduce your request rate."
+DENIED = 403, "AccessDenied", "Access Denied"
+ARCHIVED = 403, "InvalidObjectState", "The operation is not valid for the object's storage class"
+BROKEN = 500, "InternalError", "We encountered an internal error."
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +63,7 @@ def running(tmp_path_factory):
             patch.setenv(name, value)
         # Each client would otherwise parse the same megabytes of service descriptions.
         patch.setattr("botocore.session.create_loader", cache(create_loader))
+        patch.setattr("botocore.retryhandler.random", SimpleNamespace(random=lambda: 1e-3))  # short pauses
         yield relay
 
 
@@ -68,6 +82,16 @@ def s3(running):
 def server(running):
     yield running
     running.is_down = False
+
+
+@pytest.fixture
+def proxy(running, s3, monkeypatch):
+    with FaultyProxy(running.target) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
+        for name, value in environment(proxy.url).items():
+            monkeypatch.setenv(name, value)
+        yield proxy
+        proxy.shutdown()
 
 
 @pytest.fixture
@@ -425,3 +449,235 @@ def test_an_erasure_does_not_wait_for_the_checks_of_lost_files(open_files, s3, u
     monkeypatch.setattr("facechain.node.image_store.storage.s3_files.FILES_PER_STEP", 1)
     files.maintain()
     assert not s3.exists(key(url, TWO))
+
+
+def failing(kind, fault, name="", times=10**6):
+    """Return a fault for the first requests of one kind whose path has `name` in it."""
+    left = iter(range(times))
+    return lambda request: request.kind == kind and name in request.path and next(left, -1) >= 0 and fault
+
+
+def filled(files):
+    settle(files)
+    for picture in (ONE, TWO, THREE):
+        files.write(picture.file_hash, picture.data)
+    return files
+
+
+def findings(files):
+    uploads = {"available": files.remote.bucket.is_available, "bucket": asdict(files.remote.health())}
+    return {item.name: item.state for item in examine_bucket(uploads)}
+
+
+@pytest.mark.parametrize("fault", [SLOW_DOWN, (429, "TooManyRequests", ""), BROKEN, CUT])
+def test_a_passing_fault_is_retried_and_a_lasting_one_leaves_the_store_open(proxy, open_files, fault):
+    files = filled(open_files())
+    proxy.fault = failing("GET", fault, times=2)
+    assert files.get(ONE.file_hash) == ONE.data
+    proxy.fault = failing("GET", fault, ONE.file_hash.hex())
+    with pytest.raises(StorageUnavailable) as raised:
+        files.get(ONE.file_hash)
+    assert raised.value.wait_seconds == s3_bucket.SHORT_WAIT_SECONDS
+    assert files.get(TWO.file_hash) == TWO.data
+    assert files.count == 3
+
+
+def test_an_empty_object_is_damaged_and_affects_no_other(open_files, s3, url, caplog):
+    files = filled(open_files())
+    s3.pipe_file(key(url, ONE), b"")
+    assert files.get(ONE.file_hash) is None
+    settle(files)
+    assert "is empty in the image store" in caplog.text
+    assert files.damaged.digests == {ONE.file_hash}
+    assert files.get(TWO.file_hash) == TWO.data
+
+
+@pytest.mark.parametrize("fault", [ARCHIVED, DENIED, (400, "KMS.DisabledException", "The key is disabled.")])
+def test_an_unreadable_object_is_reported_until_it_can_be_read(proxy, open_files, caplog, fault):
+    files = filled(open_files())
+    proxy.fault = failing("GET", fault, ONE.file_hash.hex())
+    with pytest.raises(ObjectUnreadable):
+        files.get(ONE.file_hash)
+    assert fault[1] in caplog.text
+    assert files.get(TWO.file_hash) == TWO.data
+    assert ManifestIndex(files.root, files.remote).catch_up()
+    files.remote.check_reads()
+    assert findings(files) == {"bucket reads": CheckSeverity.WARNING}
+    proxy.fault = lambda _: None
+    files.remote.check_reads()
+    assert findings(files) == {}
+
+
+def test_a_bucket_that_refuses_reads_is_noticed_without_a_visitor(proxy, open_files):
+    files = filled(open_files())
+    proxy.fault = failing("GET", DENIED)
+    files.remote.check_reads()
+    assert findings(files) == {"bucket reads": CheckSeverity.PROBLEM}
+    proxy.fault = lambda _: None
+    files.remote.check_reads()
+    assert findings(files) == {}
+
+
+@pytest.mark.parametrize("fault", [DENIED, BROKEN, (400, "InvalidRequest", "Object is WORM protected")])
+def test_refused_deletions_are_reported_and_hold_up_no_other(
+    proxy, open_files, s3, url, monkeypatch, *, fault
+):
+    files = filled(open_files())
+    first, second, last = sorted((ONE, TWO, THREE), key=lambda picture: picture.file_hash)
+    monkeypatch.setattr(s3_files, "FILES_PER_STEP", 1)
+    proxy.fault = lambda request: (
+        request.kind == "DELETE" and second.file_hash.hex() not in request.path and fault
+    )
+    files.remove([first.file_hash, second.file_hash, last.file_hash])
+    assert findings(files) == {"erasures": CheckSeverity.GOOD}
+    settle(files)
+    assert not s3.exists(key(url, second))
+    assert files.remote.health().deletions_failed == 2
+    assert findings(files) == {"erasures": CheckSeverity.PROBLEM}
+
+    proxy.fault = lambda _: None
+    monkeypatch.setattr(s3_files, "time", SimpleNamespace(monotonic=lambda: math.inf))
+    settle(files)
+    assert not s3.exists(key(url, first))
+    assert not s3.exists(key(url, last))
+    assert findings(files) == {}
+
+
+def test_old_versions_of_erased_files_are_reported_until_they_are_gone(proxy, open_files, s3, caplog):
+    s3.mkdir("history")
+    s3.call_s3("put_bucket_versioning", Bucket="history", VersioningConfiguration={"Status": "Enabled"})
+    caplog.set_level("INFO")
+    files = filled(open_files("s3://history/node"))
+    assert findings(files) == {"old versions": CheckSeverity.GOOD}
+    files.remove([ONE.file_hash])
+    settle(files)
+    assert "erased files remain in the bucket as old versions" in caplog.text
+    assert "deleted files" not in caplog.text
+    files.close()
+
+    files = open_files("s3://history/node")
+    files.remote.check_old_versions()
+    assert findings(files) == {"old versions": CheckSeverity.WARNING}
+    name = location_of(key("s3://history/node", ONE)).key
+    (version,) = s3.call_s3("list_object_versions", Bucket="history", Prefix=name)["Versions"]
+    s3.call_s3("delete_object", Bucket="history", Key=name, VersionId=version["VersionId"])
+    proxy.fault = failing("LIST", DENIED)
+    files.remote.check_old_versions()
+    assert findings(files) == {"old versions": CheckSeverity.WARNING}
+    proxy.fault = lambda _: None
+    files.remote.check_old_versions()
+    assert findings(files) == {}
+
+
+def test_a_bucket_without_versions_is_never_asked_for_them(proxy, open_files):
+    paths = []
+    proxy.fault = lambda request: paths.append(request.path)
+    files = filled(open_files())
+    files.remove([ONE.file_hash])
+    settle(files)
+    files.remote.check_old_versions()
+    assert findings(files) == {}
+    assert not [path for path in paths if "version" in path]
+
+
+def test_renewed_credentials_are_read_again(open_files, url, tmp_path, monkeypatch):
+    file = tmp_path / "credentials"
+    file.write_text("[default]\naws_access_key_id = expired\naws_secret_access_key = expired\n")
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(file))
+    monkeypatch.setattr(s3_folders, "RENEWAL_SECONDS", 0)
+    files, store = open_files(), ImageStore(url)
+    with pytest.raises(StorageUnavailable):
+        settle(files)
+    with pytest.raises(ImageStoreError, match="renew the credentials"):
+        store.put(TWO.data)
+    file.write_text(f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n")
+    assert filled(files).get(ONE.file_hash) == ONE.data
+    assert store.get(TWO.file_hash) == TWO.data
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        (
+            400,
+            "InvalidArgument",
+            "Unsupported header 'x-amz-sdk-checksum-algorithm' received for this API call.",
+        ),
+        (501, "NotImplemented", "A header you provided implies functionality that is not implemented"),
+        (403, "SignatureDoesNotMatch", "Invalid argument."),
+    ],
+)
+def test_a_refused_checksum_names_the_setting_that_helps(proxy, open_files, url, monkeypatch, refusal):
+    proxy.fault = lambda request: "x-amz-sdk-checksum-algorithm" in request.headers and refusal
+    files = open_files()
+    with pytest.raises(StorageUnavailable, match=CHECKSUM_SETTING):
+        files.write(ONE.file_hash, ONE.data)
+    assert files.remote.bucket.is_available
+    with pytest.raises(ImageStoreError, match=CHECKSUM_SETTING):
+        ImageStore(url).put(ONE.data)
+    monkeypatch.setenv(*CHECKSUM_SETTING.split("="))
+    assert ImageStore(url).put(ONE.data) == ONE.file_hash
+
+
+def test_a_silent_server_is_asked_only_twice(proxy, url):
+    requests = []
+    proxy.fault = lambda request: requests.append(request) or SILENT
+    with pytest.raises(S3Error) as raised:
+        S3Client({"read_timeout": 0.5}).page(location_of(url), None)
+    assert raised.value.trouble is S3Trouble.OUTAGE
+    assert len(requests) <= 2
+
+
+def test_a_refused_read_of_a_missing_key_counts_as_missing(proxy, url):
+    proxy.fault = failing("GET", DENIED)
+    with pytest.raises(FileNotFoundError):
+        S3Client().read(location_of(f"{url}/absent"), None)
+
+
+def test_anonymize_needs_only_its_prefixes_and_skips_only_unreadable_photographs(proxy, s3, url):
+    for name in ("archived", "cut", "plain"):
+        s3.pipe_file(f"{url}/raw/{name}.png", file_of(scene(64, 64)))
+    faults = (
+        failing("GET", ARCHIVED, "archived.png"),
+        failing("GET", CUT, "cut.png", times=2),
+        failing("PUT", SLOW_DOWN, "plain.png", times=2),
+        lambda request: request.kind == "LIST" and not re.search("(raw|public)%2F", request.path) and DENIED,
+    )
+    proxy.fault = lambda request: next(filter(None, (fault(request) for fault in faults)), None)
+    report = anonymize_files(f"{url}/raw", f"{url}/public", ALIGNED)
+    assert {"cut.png", "plain.png"} < stored(s3, f"{url}/public").keys()
+    (failed,) = report.failed
+    assert "The object is archived" in str(failed)
+
+
+@pytest.mark.parametrize("fault", [BROKEN, (400, "ExpiredToken", "The provided token has expired.")])
+def test_anonymize_stops_if_no_photograph_can_be_read(proxy, s3, url, tmp_path, fault):
+    for number in range(4):
+        s3.pipe_file(f"{url}/{number}.png", file_of(scene(64, 64)))
+    proxy.fault = failing("GET", fault)
+    with pytest.raises(ConnectionError, match=fault[1]):
+        anonymize_files(url, tmp_path / "public", ALIGNED)
+
+
+async def test_submit_and_fetch_wait_out_throttling_and_fetch_names_an_archived_image(
+    proxy, url, tmp_path, monkeypatch
+):
+    monkeypatch.setitem(s3_bucket._PUBLIC_REASONS, S3Trouble.THROTTLED, ("overloaded", 1))
+    genesis = make_genesis(time_ms=clock_ms(), heartbeat_ms=0)
+    async with (
+        live_node(tmp_path / "a", genesis, mining=PRODUCER, image_store=url) as node,
+        AsyncNodeClient(str(node.addresses.api), token=TOKEN, network=genesis.network_id.hex()) as client,
+    ):
+        proxy.fault = failing("PUT", SLOW_DOWN, TWO.file_hash.hex(), times=3)
+        receipt = await client.submit([ONE.data, TWO.data, THREE.data], key=SUBMITTER, wait=1)
+        assert receipt.objects == {"sent": 3}
+
+        slow = failing("GET", SLOW_DOWN, ONE.file_hash.hex(), times=3)
+        archived = failing("GET", ARCHIVED, TWO.file_hash.hex())
+        proxy.fault = lambda request: slow(request) or archived(request)
+        fetched = await client.fetch(read_link(receipt.link), tmp_path / "copy")
+        assert {path.read_bytes() for path in (tmp_path / "copy").rglob("*.png")} == {ONE.data, THREE.data}
+        assert any("the file is archived" in warning for warning in fetched.warnings)
+        assert b"facechain_bucket_unreadable_files 1.0" in (await fetch(node, "/metrics"))[1]

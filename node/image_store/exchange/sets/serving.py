@@ -13,6 +13,7 @@ import logging
 import os
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -26,6 +27,7 @@ from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.file_rule import FileRule
+from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
 from facechain.node.settings.config import IMAGE_MIB_MAX
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import PeerId
@@ -190,11 +192,10 @@ class _FileReader:
         return len(data), data[start : start + MAX_FILE_CHUNK_BYTES]
 
     def _image(self, digest: bytes) -> bytes | None:
-        data = (
-            self._images.get(digest)
-            or self._folders.uploaded.get(digest)
-            or self._folders.fetched.get(digest)
-        )
+        data = self._images.get(digest)
+        with suppress(ObjectUnreadable):
+            data = data or self._folders.uploaded.get(digest)
+        data = data or self._folders.fetched.get(digest)
         if data is not None and len(data) > MAX_FILE_CHUNK_BYTES:
             self._images.put(digest, data, len(data))
         return data

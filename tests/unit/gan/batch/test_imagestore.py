@@ -142,3 +142,28 @@ def test_a_bucket_out_of_reach_is_no_fault_of_the_program(monkeypatch: pytest.Mo
         with pytest.raises(ImageStoreError) as raised:
             use()
         assert "Unable to locate credentials" in raised.value.diagnostics()
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "oci://erika:hunter2@faces/batch",
+        "oci://erika:hunter2/hunter2@faces/batch",
+        "oci://faces/batch?token=hunter2",
+        "nosuchscheme://erika:hunter2@host/batch",
+    ],
+)
+def test_messages_leave_out_the_password_of_a_url(url: str) -> None:
+    class Quoting(Buckets):
+        def pipe_file(self, path, *_):
+            raise OSError(f"cannot write {path}")
+
+    fsspec.register_implementation("oci", Quoting, clobber=True)
+    for use in (
+        lambda store: (store.check(), store.put(b"face")),
+        lambda store: store.put(b"face"),
+        lambda store: store.get(bytes(32)),
+    ):
+        with pytest.raises(ImageStoreError) as raised:
+            use(ImageStore(url))
+        assert "hunter2" not in raised.value.diagnostics()
