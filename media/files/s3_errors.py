@@ -132,9 +132,9 @@ def trouble_of(error: BaseException) -> S3Trouble:
 def is_broken_answer(error: BaseException) -> bool:
     """Return whether an answer began to arrive, and then broke off or was garbled. botocore does not repeat these."""
     from aiobotocore.response import AioReadTimeoutError
-    from aiohttp import ClientPayloadError
     from botocore.exceptions import IncompleteReadError, ResponseStreamingError
     from botocore.parsers import ResponseParserError
+    from s3fs.core import ClientPayloadError
 
     return isinstance(
         error,

@@ -9,6 +9,7 @@ download that broke off, and reads the credentials again when they are refused.
 
 from __future__ import annotations
 
+import asyncio
 import math
 import threading
 import time
@@ -238,18 +239,26 @@ class S3Client:
 
 def _new_file_system(options: Mapping[str, object]) -> Any:
     try:
-        import fsspec
         import s3fs
     except ImportError as error:
         raise MissingPackageError(
             f"the package needed for S3 is not installed ({error})", advice=install_advice("s3")
         ) from error
-    configured = fsspec.config.conf.get("s3", {}).get("config_kwargs", {})
-    files = s3fs.S3FileSystem(
-        config_kwargs=deepcopy({**options, **configured}), use_listings_cache=False, skip_instance_cache=True
-    )
+    files = s3fs.S3FileSystem(use_listings_cache=False, skip_instance_cache=True)
+    files.config_kwargs = deepcopy({**options, **files.config_kwargs})  # the user's settings of fsspec win
     files.retries = 1
+    files.close_session = partial(_close_session, s3fs.S3FileSystem.close_session)
     return files
+
+
+def _close_session(close: Callable[..., None], loop: asyncio.AbstractEventLoop, session: Any) -> None:
+    """Close a discarded session in its own event loop. s3fs would use whichever loop is running, such as the node's."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        close(loop, session)
+    else:
+        asyncio.run_coroutine_threadsafe(session.__aexit__(None, None, None), loop)
 
 
 def _stop_after_second_timeout(attempts: int, caught_exception: Exception | None, **_: object) -> None:

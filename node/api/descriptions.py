@@ -233,8 +233,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "reorganisations": "The reorganisations since the node started, with the latest `alarm`.",
         "equivocations": "The equivocations seen since the node started.",
         "images": "How many files are stored here (`held`), and how many of them were `fetched` from peers.",
-        "uploads": "The uploaded files. `capacity_bytes` is the quota, or less if the disk is smaller.",
-        "uploads.bucket": "The state of the S3 bucket, if the node has one. Erased files count as `deletions_pending` "
+        "uploads": "The uploaded files. `capacity_bytes` is the quota, or less if the disk is smaller. "
+        "`bucket` is the state of the S3 bucket, if the node has one. Erased files count as `deletions_pending` "
         "until the bucket has deleted them, and then as `old_versions` for as long as it may keep a version.",
     },
     "get_checkpoints": {

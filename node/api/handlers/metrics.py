@@ -179,8 +179,8 @@ def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
     if uploads := uploads_view(objects):
         for name, about in UPLOAD_GAUGES:
             yield gauge(f"uploads_{name}", about, uploads[name])
-        for name, about in BUCKET_GAUGES if uploads["bucket"] else ():
-            yield gauge(f"bucket_{name}", about, uploads["bucket"][name])
+        for name, about in BUCKET_GAUGES:
+            yield gauge(f"bucket_{name}", about, uploads["bucket"][name] if uploads["bucket"] else 0)
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:

@@ -1,6 +1,7 @@
 """Uploads in S3-compatible storage, against a real server."""
 
 import asyncio
+import gc
 import json
 import math
 import re
@@ -619,6 +620,15 @@ def test_a_refused_checksum_names_the_setting_that_helps(proxy, open_files, url,
         ImageStore(url).put(ONE.data)
     monkeypatch.setenv(*CHECKSUM_SETTING.split("="))
     assert ImageStore(url).put(ONE.data) == ONE.file_hash
+
+
+async def test_a_discarded_session_is_closed_in_its_own_event_loop(url):
+    client = S3Client()
+    await asyncio.to_thread(client.page, location_of(url), None)
+    tasks = asyncio.all_tasks()
+    del client
+    gc.collect()
+    assert asyncio.all_tasks() == tasks
 
 
 def test_a_silent_server_is_asked_only_twice(proxy, url):
