@@ -26,8 +26,8 @@ DISTINCT_SAMPLE: Final = 64
 DISTINCT_SIDE: Final = 32
 """How many images are compared for `Distinctness`, and at what size at most. Its limits hold only for these."""
 WHOLE_MIN: Final = 0.6
-MIDDLE_MIN: Final = 0.3
-"""The least `Distinctness` of a healthy generator. docs/benchmarks.md has the measurements behind both limits."""
+MIDDLE_MIN: Final = 0.45
+"""The least `Distinctness` of a healthy generator. tests/bench/bench_evaluation.py measures both sides of these limits."""
 SHARE_OF_REAL_MIN: Final = 0.75
 """If the real faces are much alike themselves, this share of their distinctness is enough."""
 BACKGROUND_SHARE: Final = 0.25
