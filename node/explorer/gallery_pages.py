@@ -104,8 +104,8 @@ async def clusters(request: web.Request) -> web.Response:
         tiles = cluster_tiles(snapshot, context.objects, parts, index.clusters[on_page])
         return {"batch": shown, "clusters": tiles, "total": len(index.numbered), "number": at, "pages": pages}
 
-    values, is_preparing = await request.app[INDEXES].prepare(
-        lambda indexes: context.reader.view(lambda snapshot: compute(snapshot, indexes))
+    values, is_preparing = await request.app[INDEXES].prepare_set(
+        batch, lambda indexes: context.reader.view(lambda snapshot: compute(snapshot, indexes))
     )
     return await show_page(request, "clusters.html", cluster=cluster, is_preparing=is_preparing, **values)
 

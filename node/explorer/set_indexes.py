@@ -5,6 +5,8 @@ withholds. Each page decides that anew, before it uses an index.
 
 A small index is built by the request that needs it. A large one takes seconds, so it is built in a lane of its own,
 one at a time. Requests wait for it briefly, without occupying a thread, and then get a page that says what is missing.
+
+The rest of a large set's page is also slow until the node's other caches are filled, so those pages have a lane too.
 """
 
 from __future__ import annotations
@@ -17,11 +19,16 @@ from typing import Final, Protocol, TypeVar, cast
 
 from aiohttp import web
 
+from facechain.media.dataset.attachments import AttachmentKind
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
-from facechain.node.api.base.error_responses import ApiProblem
-from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.base.error_responses import ApiProblem, try_again
+from facechain.node.api.base.lanes import Lane, apart_from_visitors, in_lane
+from facechain.node.api.base.limits import REQUESTS_MAX
 from facechain.node.api.base.shared_tasks import SharedTasks
 from facechain.node.base.sized_cache import SizedCache
+from facechain.node.image_store.due.attachment_status import AttachingBatch
+
+from .set_parts import SetParts
 
 KEPT_BYTES: Final = 64 * 2**20
 """Size limit of all indexes together. The three of a set with `IMAGES_MAX` images fit."""
@@ -33,6 +40,8 @@ SMALL_FILE_BYTES: Final = 2**18
 WAIT_SECONDS: Final = 3.0
 WAITING_MAX: Final = 32
 """Most indexes that wait to be built. A page that needs a further one does without it."""
+LARGE_PAGES_MAX: Final = REQUESTS_MAX // 2
+"""Most requests for pages of large sets at a time, so that they leave room for other visitors' requests."""
 _ENTRY_BYTES: Final = 4_096
 
 T = TypeVar("T")
@@ -90,6 +99,24 @@ class SetIndexes:
         self._reader = reader
         self._kept = SizedCache[Hashable, Index](KEPT_BYTES)
         self._building: SharedTasks[Index | None] = SharedTasks("indexing data sets", WAITING_MAX)
+        self._large_pages = 0
+
+    async def prepare_set(self, batch: bytes, page: Callable[[PageIndexes], Awaitable[T]]) -> tuple[T, bool]:
+        """Like `prepare`, for a page that reads all of a batch. If the batch is large, other visitors do not wait.
+
+        Raises:
+            ApiProblem: 503 `busy`, if too many requests are waiting for pages of large sets.
+        """
+        if not await self._reader.view(partial(_is_large, batch)):
+            return await self.prepare(page)
+        if self._large_pages >= LARGE_PAGES_MAX:
+            raise try_again("busy", "this node is busy showing large data sets; try again")
+        self._large_pages += 1
+        try:
+            with apart_from_visitors(Lane.LARGE_SETS):
+                return await self.prepare(page)
+        finally:
+            self._large_pages -= 1
 
     async def prepare(self, page: Callable[[PageIndexes], Awaitable[T]]) -> tuple[T, bool]:
         """Return the values that `page` computes, and whether an index that it needs is still being built.
@@ -120,6 +147,19 @@ class SetIndexes:
 
 
 INDEXES: Final[web.AppKey[SetIndexes]] = web.AppKey("set-indexes", SetIndexes)
+
+
+def _is_large(batch: bytes, snapshot: ChainSnapshot) -> bool:
+    """Return whether a batch has many images or a long file list. Any other id gives False."""
+    if snapshot.chain.place_of(batch) is None:
+        return False
+    try:
+        parts = SetParts.read(snapshot, batch)
+    except ApiProblem:
+        return False
+    attaching = AttachingBatch.read(snapshot.chain, parts.ids)
+    file_list = None if attaching is None else attaching.recorded.get(AttachmentKind.FILE_LIST)
+    return parts.images > SMALL_IMAGES or (file_list is not None and file_list.size_bytes > SMALL_FILE_BYTES)
 
 
 def _keep(kept: SizedCache[Hashable, Index], key: Hashable, index: IndexT | None) -> IndexT | None:

@@ -71,7 +71,7 @@ async def statement(request: web.Request) -> web.Response:
         values = await context.statement_view(statement_id, partial(compute, indexes=indexes))
         return values | await _card(request, values["data"], indexes) if values["data"] else values
 
-    values, is_preparing = await request.app[INDEXES].prepare(with_card)
+    values, is_preparing = await request.app[INDEXES].prepare_set(statement_id, with_card)
     header, data = values["header"], values["data"]
     if header is None or header.batch is None:
         return await show_page(request, "statement.html", **values)

@@ -56,6 +56,7 @@ _READER_THREADS: Final = {
     Lane.DOWNLOADS: 1,
     Lane.FACE_FILTERS: 1,
     Lane.SET_INDEXES: 1,
+    Lane.LARGE_SETS: READER_THREADS,
     Lane.LOSSES: 1,
     Lane.WITHDRAWALS: 1,
     Lane.UPLOADED_PROOFS: 1,

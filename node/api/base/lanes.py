@@ -28,6 +28,8 @@ class Lane(StrEnum):
     """The labels that a new filter of faces by address needs. They take seconds for a large batch."""
     SET_INDEXES = "set-indexes"
     """The indexes of a large data set's clusters, folders and labels, which its pages need."""
+    LARGE_SETS = "large-sets"
+    """The pages of large data sets. The first visit reads the whole set, which takes seconds."""
     LOSSES = "losses"
     """Visitors' queries for the images that other batches would lose through a withdrawal.
 

@@ -1,5 +1,6 @@
 """Finding images in a data set: its clusters, its folders and its published labels."""
 
+import asyncio
 import html
 import re
 import threading
@@ -17,7 +18,8 @@ from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.published_labels import PublishedLabels
-from facechain.node.explorer import folder_index, set_indexes
+from facechain.node.api.base.limits import READER_THREADS
+from facechain.node.explorer import authors_folder, folder_index, set_indexes
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from support.api import TOKEN, bearer, serve, write_objects
@@ -229,6 +231,33 @@ async def test_large_index_is_built_once_while_pages_do_without_it(tmp_path, mon
         await pets.served.node.seal()
         assert "still indexing" not in await pets.page()
         assert builds == ["api-read-set-indexes_0"]
+
+
+@pytest.mark.parametrize("limit", ["SMALL_IMAGES", "SMALL_FILE_BYTES"])
+async def test_first_visitors_of_a_large_set_do_not_hold_up_others(tmp_path, monkeypatch, limit):
+    arrived, may_finish, groups_of = asyncio.Semaphore(0), threading.Event(), authors_folder.groups_of
+    loop = asyncio.get_running_loop()
+
+    def held_back(file_list):
+        loop.call_soon_threadsafe(arrived.release)
+        assert may_finish.wait(60)
+        return groups_of(file_list)
+
+    monkeypatch.setattr(authors_folder, "groups_of", held_back)
+    monkeypatch.setattr(set_indexes, limit, 0)
+    monkeypatch.setattr(set_indexes, "LARGE_PAGES_MAX", READER_THREADS)
+    async with published_set(tmp_path) as pets:
+        visits = [asyncio.create_task(pets.page()) for _ in range(READER_THREADS)]
+        try:
+            for _ in visits:
+                await arrived.acquire()
+            assert "Block 1" in await pets.served.page("/block/1")
+            async with pets.served.session.get(pets.served.server.url + pets.path) as refused:
+                assert refused.status == 503
+        finally:
+            may_finish.set()
+        assert all("Pets" in page for page in await asyncio.gather(*visits))
+        assert "Pets" in await pets.page()
 
 
 async def test_page_says_when_there_are_too_many_folders(tmp_path, monkeypatch):
