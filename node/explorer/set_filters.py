@@ -106,6 +106,7 @@ class AuthorsFilters:
             "label_filters": labels,
             "has_too_many_labels": bool(labels) and self.parts.images > IMAGES_MAX,
             "published": self.columns,
+            "withholds_labels": not self._is_shown.all(),
         }
 
     def _label_choices(self, column: LabelColumn) -> list[Choice]:

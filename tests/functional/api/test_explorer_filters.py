@@ -260,6 +260,13 @@ async def test_first_visitors_of_a_large_set_do_not_hold_up_others(tmp_path, mon
         assert "Pets" in await pets.page()
 
 
+async def test_number_of_different_values_is_not_given_once_an_image_is_withheld(tmp_path):
+    async with published_set(tmp_path) as pets:
+        assert "1 different value" in await pets.page()
+        hide(pets.hidden, PICTURES[5].file_hash)
+        assert "different value" not in await pets.page()
+
+
 async def test_page_says_when_there_are_too_many_folders(tmp_path, monkeypatch):
     monkeypatch.setattr(folder_index, "LISTED_MAX", 2)
     async with published_set(tmp_path / "typed") as pets:
