@@ -7,6 +7,7 @@ from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.explorer import block_strip
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
+from facechain.node.maintenance import prune
 from support.api import register, serve, write_objects
 from support.chain import ADMIN, SUBMITTER, ChainBuilder
 from support.file_requests import Authors, ask
@@ -84,9 +85,22 @@ async def test_block_page_shows_nonce_target_and_signature_unfolded():
         await served.node.seal()
         block = await served.get("/v1/blocks/1")
         unfolded = (await served.page("/block/1")).partition("<details>")[0]
-        assert "<dt>Nonce</dt>" in unfolded
+        assert f"<dt>Nonce</dt><dd><code>{block['nonce']}</code>" in unfolded
         assert block["target"] in unfolded
         assert block["seal"] in unfolded
+
+
+async def test_pruned_block_is_not_said_to_be_empty():
+    async with serve() as served:
+        await register(served.node)
+        await served.node.put(ADMIN, Checkpoint(height=2, block_hash=served.node.chain.tree.tip.hash))
+        await served.node.seal()
+        prune.prune_store(served.node.chain.store, 1)
+        assert "pruned on this node" in tiles(await served.page("/"))[1]
+        page = await served.page("/block/1")
+        assert "This node has pruned" in page
+        assert "no statements" not in page
+        assert "0 statements" not in page
 
 
 async def test_peer_at_the_same_height_on_another_branch_does_not_follow_this_chain(tmp_path):
