@@ -447,8 +447,8 @@ def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
     elif not comparison.regions:
         is_resized = comparison.image_size != comparison.reference_size
         is_moved = is_resized or comparison.is_mirrored or abs(comparison.rotation_degrees) >= 1
-        change = "once the two are aligned, any further change" if is_moved else "the change"
-        yield f"its pixels differ from the registered image's, but {change} is too small or too even to locate"
+        change = "apart from its size or orientation, the change" if is_moved else "the change"
+        yield f"its pixels differ from the registered image's, but {change} is too small or too diffuse to locate"
     else:
         boxes = (region.image for region in comparison.regions)
         places = "; ".join(f"{box.width}x{box.height} at ({box.left}, {box.top})" for box in boxes)
