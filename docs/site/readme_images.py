@@ -85,7 +85,7 @@ def varieties(_faces: Sequence[Image.Image], _work: Path) -> Image.Image:
 
 
 def explorer(_faces: Sequence[Image.Image], work: Path) -> Image.Image:
-    """Register the README's batch, and return its page in the explorer, down to the command that fetches it."""
+    """Register the README's batch, and return its page in the explorer, down to its clusters."""
     with running_node(work / "explorer") as (url, wallet):
         people = (*PORTRAITS, f"--count={FACES}", f"--seed={SEED}", f"--out={work / 'batch'}")
         printed = facechain(
@@ -101,8 +101,9 @@ def explorer(_faces: Sequence[Image.Image], work: Path) -> Image.Image:
         (batch,) = json.loads(printed)["receipt"]["batches"]
         with open_page(f"{url}/statement/{batch}", width=1200) as page:
             page.wait_for_function("() => [...document.images].every(image => image.complete)")
-            panels = page.locator(".panels").first.bounding_box()
-            clip = {"x": 0, "y": 0, "width": 1200, "height": panels["y"] + panels["height"] + 24}
+            boxes = (page.locator(name).first.bounding_box() for name in (".narrow .card", "ul.clusters"))
+            bottom = max(box["y"] + box["height"] for box in boxes)
+            clip = {"x": 0, "y": 0, "width": 1200, "height": bottom + 3}
             page.screenshot(path=work / "explorer.png", clip=clip)
     return Image.open(work / "explorer.png").convert("RGB")
 
