@@ -4,12 +4,13 @@ It needs the extra `s3`. The server's address and the credentials come from the 
 
 botocore repeats a request that was throttled or dropped. s3fs's own retries are off, because they would multiply with
 botocore's, and a silent server would take many minutes to fail. `S3Client` adds what botocore leaves out: it repeats a
-download that broke off, and reads the credentials again when they are refused.
+download that broke off, ends an upload to a silent server, and reads the credentials again when they are refused.
 """
 
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import math
 import threading
 import time
@@ -37,7 +38,17 @@ CONNECTIONS: Final = 32
 FOLDER_OPTIONS: Final = {"connect_timeout": 10, "read_timeout": 25, "max_pool_connections": CONNECTIONS}
 """The options of botocore with which a command reads and writes a folder. Timeouts are in seconds."""
 PATIENCE_SECONDS: Final = 30.0
-"""No request is begun again after this long. botocore's own retries may add 15 seconds."""
+"""After this long, a request is repeated only if it is a download that has broken off for the first time.
+
+botocore's own retries may add 15 seconds.
+"""
+UPLOAD_TIMEOUTS: Final = 3
+"""An upload waits for its answer this many times as long as other requests.
+
+On a slow line, much of the file is still in the system's buffers when that wait begins.
+"""
+UPLOAD_BYTES_PER_SECOND_MIN: Final = 1_000
+"""An upload that is slower than this counts as stalled, even if the server answers other requests."""
 BROKEN_ANSWERS_MAX: Final = 5
 """How often a download may break off before it counts as failed."""
 QUESTION_SECONDS: Final = 5.0
@@ -105,10 +116,12 @@ class S3Client:
         """
         self._options, self._waits_out_throttling = options, waits_out_throttling
         self._files = _new_file_system(options)
+        self._spare = _new_file_system(options)
+        """A second session, whose requests need not wait when uploads occupy all the connections of the first."""
         self._lock = threading.Lock()
         self._renewed_at = -math.inf
         self._limited: object = None
-        """The client of botocore that has `_stop_after_second_timeout` registered."""
+        """The client of botocore whose timeouts have been adjusted."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return partial(S3Client, waits_out_throttling=self._waits_out_throttling), (self._options,)
@@ -155,7 +168,7 @@ class S3Client:
     def write(self, file: S3Path, data: bytes, media_type: str | None = None) -> bool:
         """Create or replace a file. Readers never see a part of it. Return whether the bucket keeps old versions."""
         more = {"ContentType": media_type} if media_type else {}
-        return _shows_versions(self._call(file, "put_object", Key=file.key, Body=data, **more))
+        return _shows_versions(self._request(file, partial(self._upload, file, data, more), is_object=True))
 
     def delete(self, file: S3Path) -> bool:
         """Delete a file. Return whether the bucket keeps old versions, so that the content is still there."""
@@ -165,6 +178,33 @@ class S3Client:
         """Return whether any version of a file is left. This needs the permission `s3:ListBucketVersions`."""
         answer = self._call(file, "list_object_versions", Prefix=file.key)
         return bool(answer.get("Versions") or answer.get("IsTruncated"))
+
+    def _upload(self, file: S3Path, data: bytes, more: Mapping[str, str], files: Any) -> Any:
+        """Send a file, and wait for as long as the server answers other requests.
+
+        aiohttp starts its timeout only once the body is sent, so it would wait for ever if a server never takes it.
+        """
+        seconds = files.s3.meta.config.read_timeout
+        limit = UPLOAD_TIMEOUTS * (seconds or math.inf) + len(data) / UPLOAD_BYTES_PER_SECOND_MIN
+        deadline = time.monotonic() + limit
+        request = files._call_s3("put_object", Bucket=file.bucket, Key=file.key, Body=data, **more)  # noqa: SLF001
+        upload = asyncio.run_coroutine_threadsafe(request, files.loop)
+        try:
+            while not concurrent.futures.wait([upload], seconds).done:
+                is_stalled = time.monotonic() >= deadline or not self._answers(file, seconds)
+                if is_stalled and not upload.done():
+                    raise TimeoutError("the server did not accept the upload in time")
+            return upload.result()
+        finally:
+            upload.cancel()
+
+    def _answers(self, file: S3Path, seconds: float) -> bool:
+        """Return whether the server answers a request about a file in time. A refusal is an answer too."""
+        try:
+            _list_first(self._spare, file, seconds)
+        except Exception as error:  # noqa: BLE001 - see `_request`
+            return status_of(error) != 0
+        return True
 
     def _call(self, path: S3Path, operation: str, **parameters: object) -> Any:
         def send(files: Any) -> Any:
@@ -191,6 +231,8 @@ class S3Client:
                 return send(files)
             except Exception as error:
                 trouble = trouble_of(error)
+                if attempt == 1 and is_broken_answer(error):
+                    continue
                 if trouble in _MAY_BE_RENEWED and not is_renewed and self._renew(files):
                     is_renewed = True
                 elif time.monotonic() >= deadline:
@@ -204,6 +246,8 @@ class S3Client:
         if client is not self._limited:
             with self._lock:
                 client.meta.events.register("needs-retry.s3", _stop_after_second_timeout, unique_id=__name__)
+                lengthen = partial(_lengthen_timeout, client.meta.config.read_timeout)
+                client.meta.events.register("before-call.s3.PutObject", lengthen, unique_id=f"{__name__}.put")
                 self._limited = client
 
     def _renew(self, refused: object) -> bool:
@@ -221,20 +265,26 @@ class S3Client:
         trouble, is_signature = trouble_of(error), code_of(error) == "SignatureDoesNotMatch"
         operation = getattr(error.__cause__, "operation_name", None)
         is_refused_read = trouble is S3Trouble.FORBIDDEN and operation == "GetObject"
-        is_badly_signed_upload = is_signature and operation == "PutObject"
-        if not (trouble is S3Trouble.OUTAGE or is_refused_read or is_badly_signed_upload):
+        if not (trouble is S3Trouble.OUTAGE or is_refused_read or is_signature):
             return trouble
         try:
-            answer = self._files.call_s3(
-                "list_objects_v2", Bucket=file.bucket, Prefix=file.key, MaxKeys=1, timeout=QUESTION_SECONDS
-            )
+            answer = _list_first(self._files, file, QUESTION_SECONDS)
         except Exception:  # noqa: BLE001 - see `_request`
             return trouble
         if is_refused_read:  # Amazon answers 403 for a missing key, unless the whole bucket may be listed
-            is_listed = any(item["Key"] == file.key for item in answer.get("Contents", ()))
-            return trouble if is_listed else S3Trouble.MISSING
-        # The listing's signature was accepted, so the upload's was spoilt by its checksum, as at Google.
-        return S3Trouble.CHECKSUM if is_badly_signed_upload else S3Trouble.FAULTY
+            keys = [item["Key"] for item in answer.get("Contents", ())]
+            may_exist = file.key in keys if keys else answer.get("IsTruncated")
+            return trouble if may_exist else S3Trouble.MISSING
+        if not is_signature:
+            return S3Trouble.FAULTY
+        # The listing's signature was accepted, so the credentials are right. Google rejects that of an upload with a
+        # checksum, and a proxy that rewrites unusual names spoils that of any request for such a file.
+        return S3Trouble.CHECKSUM if operation == "PutObject" else S3Trouble.REJECTED
+
+
+def _list_first(files: Any, file: S3Path, seconds: float) -> Any:
+    """Ask for the first key that begins with a file's key. That is the file itself, if it exists."""
+    return files.call_s3("list_objects_v2", Bucket=file.bucket, Prefix=file.key, MaxKeys=1, timeout=seconds)
 
 
 def _new_file_system(options: Mapping[str, object]) -> Any:
@@ -267,6 +317,11 @@ def _stop_after_second_timeout(attempts: int, caught_exception: Exception | None
 
     if attempts > 1 and isinstance(caught_exception, ConnectTimeoutError | ReadTimeoutError):
         raise caught_exception
+
+
+def _lengthen_timeout(seconds: float | None, context: dict[str, Any], **_: object) -> None:
+    if seconds:
+        context["read_timeout"] = UPLOAD_TIMEOUTS * seconds
 
 
 def _download(file: S3Path, size_bytes: int | None, files: Any, *, timeout: float | None = None) -> bytes:
