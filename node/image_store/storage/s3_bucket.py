@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from facechain.media.files.s3_errors import CHECKSUM_SETTING, NoSuchKeyError, S3Error, S3Trouble
+from facechain.media.files.s3_errors import CHECKSUM_SETTING, NoSuchKeyError, S3Error, S3Trouble, code_of
 from facechain.media.files.s3_folders import S3Client, S3Path
 
 CLIENT_OPTIONS: Final = {"connect_timeout": 3, "read_timeout": 10, "retries": {"total_max_attempts": 3}}
@@ -87,7 +87,7 @@ class S3Bucket:
         self._logged_at: dict[S3Trouble, float] = {}
         self.is_available = True
         self.keeps_versions = False
-        """Whether the last answer to an upload or a deletion showed that the bucket keeps old versions."""
+        """Whether any answer to an upload or a deletion has shown that the bucket keeps old versions."""
 
     def client(self) -> S3Client:
         """Return the client, which connects on first use. Raise MissingPackageError without the extra `s3`."""
@@ -122,17 +122,17 @@ class S3Bucket:
     def delete(self, digest: bytes) -> bool:
         """Delete the file whose SHA-256 is `digest`, if the bucket has it. Return whether an old version may remain."""
         with suppress(NoSuchKeyError), self._request() as client:
-            is_kept = client.delete(self._path(digest))
-            self._note_versions(is_kept=is_kept)
-            return is_kept
-        return False
+            if client.delete(self._path(digest)):
+                self._note_versions(is_kept=True)
+                return True
+        return self.keeps_versions and self.may_have_versions(digest)  # not every provider marks its answer
 
     def may_have_versions(self, digest: bytes) -> bool:
-        """Return False only if the bucket confirms that no version of a deleted file is left."""
+        """Return False only if the bucket confirms that no version of a deleted file is left, or that it has no versions."""
         try:
             return self.client().has_versions(self._path(digest))
-        except S3Error:  # the permission is optional
-            return True
+        except S3Error as error:  # the permission is optional
+            return code_of(error.__cause__ or error) != "NotImplemented"
 
     def _note_versions(self, *, is_kept: bool) -> None:
         if is_kept and not self.keeps_versions:
@@ -141,7 +141,7 @@ class S3Bucket:
                 "expires them; see 'Keep uploads in S3' in the manual",
                 self.url,
             )
-        self.keeps_versions = is_kept
+            self.keeps_versions = True
 
     def page(
         self, token: str | None, *, may_fail: bool = False

@@ -24,7 +24,7 @@ from typing import Final
 from facechain.consensus.base.hashing import sha256
 from facechain.media.files.s3_errors import S3Trouble
 
-from .s3_bucket import ObjectUnreadable, S3Bucket, StorageUnavailable
+from .s3_bucket import SHORT_WAIT_SECONDS, ObjectUnreadable, S3Bucket, StorageUnavailable
 from .s3_index import HEAD_BYTES, BucketIndex, ObjectState
 
 FILES_PER_STEP: Final = 64
@@ -33,6 +33,10 @@ SECONDS_PER_STEP: Final = 2.0
 """A step ends early if a request fails after this long, so that slow failures do not hold up new deletions."""
 RETRY_SECONDS: Final = 30.0
 """The shortest time before a failed deletion or check is repeated. Many failures are repeated at one a second."""
+THROTTLED_RETRY_SECONDS: Final = 10.0
+"""The time before a deletion or check is repeated that was throttled at its first attempt."""
+LOCK_SECONDS: Final = 1.0
+"""How long a deletion or check waits for an upload that has its lock, before the others go ahead."""
 SAMPLED_FILES: Final = 3
 """If the bucket sends none of this many files, it counts as refusing all reads."""
 
@@ -257,21 +261,33 @@ class BucketFiles:
         return len(due) == FILES_PER_STEP
 
     def _try_to_settle(self, digest: bytes) -> _Outcome:
-        with self._locks[digest[0]]:
+        lock = self._locks[digest[0]]
+        if not lock.acquire(timeout=LOCK_SECONDS):
+            self._retry_at[digest] = time.monotonic() + SHORT_WAIT_SECONDS
+            return _Outcome.OTHER
+        try:
             state = self.index.state(digest)
-            try:
-                outcome = self._settle(digest, state)
-            except StorageUnavailable:
-                if not self.bucket.is_available:
-                    raise
-                self._retry_at[digest] = time.monotonic() + max(RETRY_SECONDS, len(self._retry_at))
-                if state is not ObjectState.DELETING or digest in self._undeleted:
-                    return _Outcome.OTHER
-                self._undeleted.add(digest)
-                return _Outcome.REFUSED
-            self._retry_at.pop(digest, None)
-            self._undeleted.discard(digest)
-            return outcome
+            outcome = self._settle(digest, state)
+        except StorageUnavailable as error:
+            if not self.bucket.is_available:
+                raise
+            return self._put_off(digest, state, error.trouble)
+        finally:
+            lock.release()
+        self._retry_at.pop(digest, None)
+        self._undeleted.discard(digest)
+        return outcome
+
+    def _put_off(self, digest: bytes, state: ObjectState | None, trouble: S3Trouble) -> _Outcome:
+        """Schedule another attempt after a failure. Throttling counts as a refusal only if it happens again."""
+        if trouble is S3Trouble.THROTTLED and digest not in self._retry_at:
+            self._retry_at[digest] = time.monotonic() + THROTTLED_RETRY_SECONDS
+            return _Outcome.OTHER
+        self._retry_at[digest] = time.monotonic() + max(RETRY_SECONDS, len(self._retry_at))
+        if state is not ObjectState.DELETING or digest in self._undeleted:
+            return _Outcome.OTHER
+        self._undeleted.add(digest)
+        return _Outcome.REFUSED
 
     def _settle(self, digest: bytes, state: ObjectState | None) -> _Outcome:
         if state is ObjectState.DELETING:
