@@ -13,7 +13,7 @@ import hashlib
 import os
 import re
 import secrets
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 from pathlib import Path
@@ -72,7 +72,7 @@ class ImageStore:
         self._is_local = "file" in names
         self._has_buckets = not BUCKETS.isdisjoint(names)
         if "s3" in names:
-            self._files = _S3Files()
+            self._files = _S3Files(filesystem.split_path)
 
     @property
     def folder(self) -> Path | None:
@@ -160,11 +160,20 @@ class ImageStore:
         self._sync(names)
 
     def remove(self, names: Iterable[bytes]) -> None:
-        """Delete the image files with these hashes. One that is not stored is passed over."""
+        """Delete the image files with these hashes. One that is not stored is passed over.
+
+        If a bucket refuses to delete some, the others are deleted before the error is raised.
+        """
+        refusals: list[S3Error] = []
 
         def remove_one(name: bytes) -> None:
-            with contextlib.suppress(FileNotFoundError):
-                self._files.rm_file(self.path(name))
+            try:
+                with contextlib.suppress(FileNotFoundError):
+                    self._files.rm_file(self.path(name))
+            except S3Error as error:
+                if error.trouble not in {S3Trouble.FORBIDDEN, S3Trouble.REJECTED}:
+                    raise
+                refusals.append(error)
 
         listed = list(names)
         waiting = iter(listed)
@@ -173,6 +182,8 @@ class ImageStore:
                 remove_one(name)
             with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="delete") as pool:
                 list(pool.map(remove_one, waiting))
+            if refusals:
+                raise refusals[0]
         except Exception as error:  # see `check`
             raise ImageStoreError(
                 f"cannot delete images from the image store {self._describe(error)}"
@@ -249,8 +260,9 @@ class ImageStore:
 class _S3Files:
     """The calls of fsspec that a store makes, sent through `S3Client` for its retries and its reading of errors."""
 
-    def __init__(self) -> None:
-        self._client = S3Client()
+    def __init__(self, split_path: Callable[[str], Sequence[str]]) -> None:
+        """`split_path` is that of s3fs, which also knows the names of access points. These have a slash in them."""
+        self._client, self._split_path = S3Client(), split_path
 
     def info(self, path: str) -> None:
         self._client.page(self._located(path), None, limit=1)
@@ -264,9 +276,8 @@ class _S3Files:
     def rm_file(self, path: str) -> None:
         self._client.delete(self._located(path))
 
-    @staticmethod
-    def _located(path: str) -> S3Path:
-        bucket, _, key = path.lstrip("/").partition("/")
+    def _located(self, path: str) -> S3Path:
+        bucket, key, *_ = self._split_path(path)
         return S3Path(bucket=bucket, key=key)
 
 
