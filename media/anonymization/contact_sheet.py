@@ -83,7 +83,10 @@ def contact_sheet(
     check = check or FolderCheck()
     sections = {
         "Changed after they were anonymised, so real faces may be visible again": [
-            figure(name, None) for name in check.changed
+            figure(name, None) for name in sorted(set(check.changed) - set(check.unreadable))
+        ],
+        "Could not be read, so not compared with the record": [
+            figure(name, None) for name in check.unreadable
         ],
         "Not in the record, so possibly not anonymised": [figure(name, None) for name in unrecorded],
         **{title: [] for title in _TITLES},

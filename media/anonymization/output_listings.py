@@ -78,6 +78,8 @@ class RecordedFolder(ResultFolder):
         """The entries of the results whose files are gone."""
         self.warnings: list[str] = []
         """What the user must know about the folder's storage."""
+        self.read_errors: dict[str, str] = {}
+        """Why `file_hash` could not read a file at its last attempt."""
         self._hashes: dict[str, tuple[object, bytes]] = {}
         self._is_appending = False
 
@@ -202,8 +204,10 @@ class RecordedFolder(ResultFolder):
                 self._hashes[name] = version, sha256(self._read(name))
         except ConnectionError:
             raise
-        except (FileRejected, OSError):
+        except (FileRejected, OSError) as error:
+            self.read_errors[name] = error.message if isinstance(error, FileRejected) else str(error)
             return None
+        self.read_errors.pop(name, None)
         return self._hashes[name][1]
 
     def content(self, name: str) -> bytes:
@@ -233,12 +237,18 @@ class RecordedFolder(ResultFolder):
         changed = sorted(
             name for name, entry in self.entries.items() if self.file_hash(name) != entry.file_hash
         )
-        self.entries |= {name: replace(self.entries[name], is_checked=False) for name in changed}
+        unreadable = [name for name in changed if name in self.read_errors]
+        # An unreadable result may be intact, for example in an archive, so the record keeps its review.
+        edited = (name for name in changed if name not in self.read_errors)
+        self.entries |= {name: replace(self.entries[name], is_checked=False) for name in edited}
         others = (name for name in (*files.names, *files.litter) if name not in self.entries)
         return FolderCheck(
             results=len(self.entries),
-            checked=sum(entry.is_checked for entry in self.entries.values()),
+            checked=sum(
+                entry.is_checked and name not in self.read_errors for name, entry in self.entries.items()
+            ),
             changed=tuple(changed),
+            unreadable=tuple(unreadable),
             other_files=tuple(sorted(name for name in others if name not in LISTINGS)),
             visible=tuple(
                 VisibleFaces(

@@ -82,7 +82,11 @@ class RealFaceSearch:
         entries = self._folder.entries
         results = {name for name, entry in entries.items() if entry.has_faces}
         for name in check.changed:
-            if name in results and (problem := self._problem_of_changed(name)):
+            if name in results and (cause := self._folder.read_errors.get(name)):
+                results.remove(name)
+                text = f"it was not checked for real faces ({cause})"
+                yield name, RealFacesError(text, advice="make it readable, and run the command again")
+            elif name in results and (problem := self._problem_of_changed(name)):
                 results.remove(name)
                 yield name, RealFacesError(problem, advice=MAKE_AGAIN)
         others = [*check.other_files, *(name for name in check.changed if not entries[name].has_faces)]

@@ -32,12 +32,16 @@ class FolderCheck:
     checked: int = 0
     """The number of results that a person has checked, and that have not changed since."""
     changed: tuple[str, ...] = ()
-    """The results whose file is not the recorded one."""
+    """The results whose file is not the recorded one, or cannot be read."""
     other_files: tuple[str, ...] = ()
     """The files that are no results, including hidden ones."""
     visible: tuple[VisibleFaces, ...] = ()
+    unreadable: tuple[str, ...] = ()
+    """Those of `changed` that cannot be read, and may be intact."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the name of each file that differs from the record, with a phrase that says how."""
-        yield from ((name, "was changed after it was anonymised") for name in self.changed)
+        unreadable = set(self.unreadable)
+        for name in self.changed:
+            yield name, "cannot be read" if name in unreadable else "was changed after it was anonymised"
         yield from ((name, "is not a result and has not been anonymised") for name in self.other_files)
