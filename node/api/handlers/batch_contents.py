@@ -34,13 +34,14 @@ from facechain.media.pixels.png_encoding import encode_png
 from facechain.media.portraits.recipe import CannotRegenerate, portrait_recipe
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem
-from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.image_file_storage import ImageFileStore, storage_unavailable
 from facechain.node.api.base.limits import TABLES_KEPT_BYTES
 from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.api.views.batch_proof import BatchProof
 from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
 from facechain.node.api.views.served_folder import file_rule, is_served, served_folder
 from facechain.node.image_store.due.attachment_status import AttachingBatch
+from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
 
 from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext
@@ -66,6 +67,7 @@ class Refusal(StrEnum):
     BUSY = "busy"
     HIDDEN = "hidden"
     LACKS_FILES = "object-not-available"
+    UNREADABLE = "object-unreadable"
     TOO_MANY = "too-many-portraits"
     TOO_LARGE = ZIP_TOO_LARGE
 
@@ -177,9 +179,27 @@ class BatchContents:
                 yield from ((image, self._stored(image)) for image in images)
 
     def _stored(self, image: BatchMember, size: int = -1) -> bytes:
-        if (data := self.objects.get(image.record.file_hash, size=size)) is None:
+        try:
+            data = self.objects.get(image.record.file_hash, size=size)
+        except ObjectUnreadable as error:
+            problem = storage_unavailable(error)
+            text = (
+                f"this node cannot read image {image.stem}: {error}. `facechain fetch` gets the other images"
+            )
+            raise ApiProblem(problem.status, problem.code, text, headers=problem.headers) from error
+        if data is None:
             raise _unavailable(f"image {image.stem} is no longer available on this node; try again")
         return data
+
+    def check_readable(self) -> None:
+        """Raise `ApiProblem` if the bucket still does not send an image that it has failed to send before.
+
+        A download that has begun can only be cut short, which would not tell the visitor the cause. This blocks.
+        """
+        if (remote := self.objects.files.remote) is not None and remote.unreadable:
+            for image in self._images():
+                if image.record.file_hash in remote.unreadable:
+                    self._stored(image)
 
     def _regenerated(
         self, part: BatchPart, images: Iterator[BatchMember]
@@ -210,6 +230,7 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
 
     Raises:
         ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
+            503, if the bucket is known not to send an image of the zip.
     """
     proof, withheld, has_labels = await context.reader.view(
         lambda snapshot: _read(snapshot, context, batch_id)
@@ -217,6 +238,8 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
     found = await context.reader.transfer(
         lambda: _find_files(context, proof, withheld, has_labels=has_labels)
     )
+    if is_zip:
+        await context.reader.transfer(found.check_readable)
     parts = [part.id for part in found.batch.parts]
     served = await context.reader.view(lambda snapshot: served_folder(snapshot, found.objects, parts))
     folder = None

@@ -115,7 +115,7 @@ async def get_manifest(request: web.Request) -> web.Response:
     registered = await context.reader.view(lambda snapshot: _registered(snapshot, digests))
 
     def find() -> bytes | None:
-        held = (objects.get(digest) for digest in registered)
+        held = objects.get_each(list(registered))
         manifests = (manifest_of(data) for data in held if data is not None)
         return next((item[0] for item in manifests if item is not None), None)
 
@@ -245,7 +245,11 @@ async def _matches_response(
         for match in ordered:
             if len(names) == min(limit, MATCHES_MAX):
                 return
-            data = objects.get(match.file_hash) if objects and match.file_hash in registered else None
+            data = (
+                next(objects.get_each([match.file_hash]))
+                if objects and match.file_hash in registered
+                else None
+            )
             manifest = None if data is None else manifest_of(data)
             if manifest is not None:
                 names.setdefault(manifest[1].id, match.score)

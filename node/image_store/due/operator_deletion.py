@@ -62,7 +62,9 @@ def delete_marked(
             "keeping images of deleted batches, because the pending batch %s also contains them",
             min(kept_by).hex(),
         )
-    if deleted:
+    if deleted and folders.uploaded.remote is not None:  # the bucket's own log says what became of them
+        _log.info("queued hidden files for removal from the bucket (%d in total)", deleted)
+    elif deleted:
         _log.info(
             "deleted hidden files, freeing %.1f MiB", max(before - folders.uploaded.size_bytes, 0) / 2**20
         )

@@ -7,9 +7,10 @@ import math
 import re
 import secrets
 import shutil
+import socket
 import threading
-from dataclasses import asdict
-from functools import cache
+from dataclasses import asdict, replace
+from functools import cache, partial
 from types import SimpleNamespace
 
 import aiohttp
@@ -20,11 +21,13 @@ from facechain.consensus.base.hashing import sha256
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
 from facechain.media.anonymization import ALIGNED, anonymize_files
+from facechain.media.anonymization.anonymization_json import AnonymizationRecord
 from facechain.media.files import s3_folders
 from facechain.media.files.s3_errors import CHECKSUM_SETTING, S3Error, S3Trouble
 from facechain.media.files.s3_folders import S3Client, location_of
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
+from facechain.node.api.handlers import batch_downloads
 from facechain.node.image_store.storage import s3_bucket, s3_files
 from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, StorageUnavailable
 from facechain.node.image_store.storage.s3_files import BucketFiles
@@ -493,7 +496,15 @@ def test_an_empty_object_is_damaged_and_affects_no_other(open_files, s3, url, ca
     assert files.get(TWO.file_hash) == TWO.data
 
 
-@pytest.mark.parametrize("fault", [ARCHIVED, DENIED, (400, "KMS.DisabledException", "The key is disabled.")])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        ARCHIVED,
+        DENIED,
+        (400, "KMS.DisabledException", "The key is disabled."),
+        (403, "SignatureDoesNotMatch", "The request signature does not match."),
+    ],
+)
 def test_an_unreadable_object_is_reported_until_it_can_be_read(proxy, open_files, caplog, fault):
     files = filled(open_files())
     proxy.fault = failing("GET", fault, ONE.file_hash.hex())
@@ -570,6 +581,72 @@ def test_old_versions_of_erased_files_are_reported_until_they_are_gone(proxy, op
     assert findings(files) == {}
 
 
+@pytest.mark.parametrize(
+    "listing, remaining", [(DENIED, 1), ((501, "NotImplemented", "Not implemented"), 0), (None, 0)]
+)
+def test_a_deletion_is_checked_if_only_uploads_show_versions(proxy, open_files, listing, remaining):
+    files = filled(open_files())
+    files.remote.bucket.keeps_versions = True
+    proxy.fault = lambda request: "versions" in request.path and listing
+    files.remove([ONE.file_hash])
+    settle(files)
+    assert files.remote.health().old_versions == remaining
+
+
+def test_versions_from_before_a_suspension_are_reported_with_one_warning(open_files, s3, caplog):
+    s3.mkdir("suspended")
+    versioning = partial(s3.call_s3, "put_bucket_versioning", Bucket="suspended")
+    versioning(VersioningConfiguration={"Status": "Enabled"})
+    files = filled(open_files("s3://suspended/node"))
+    versioning(VersioningConfiguration={"Status": "Suspended"})
+    for number, picture in enumerate((ONE, TWO), 3):
+        new = make_picture(number)
+        files.write(new.file_hash, new.data)
+        files.remove([picture.file_hash])
+        settle(files)
+    files.remote.check_old_versions()
+    assert files.remote.health().old_versions == 2
+    assert caplog.text.count("until a lifecycle rule") == 1
+
+
+def test_a_throttled_deletion_is_reported_only_if_it_fails_again(proxy, open_files, monkeypatch):
+    files = filled(open_files())
+    proxy.fault = failing("DELETE", SLOW_DOWN)
+    files.remove([ONE.file_hash])
+    files.maintain()
+    assert findings(files) == {"erasures": CheckSeverity.GOOD}
+    monkeypatch.setattr(s3_files, "time", SimpleNamespace(monotonic=lambda: math.inf))
+    files.maintain()
+    assert findings(files) == {"erasures": CheckSeverity.PROBLEM}
+
+
+def test_a_stalled_upload_holds_up_no_deletion(proxy, open_files, s3, url, monkeypatch):
+    monkeypatch.setattr(s3_files, "LOCK_SECONDS", 0)
+    files = filled(open_files())
+    first, last = sorted((ONE, TWO), key=lambda picture: picture.file_hash)
+    files.remove([first.file_hash, last.file_hash])
+    with files.remote._locks[first.file_hash[0]]:
+        settle(files)
+    assert not s3.exists(key(url, last))
+    assert files.remote.health().deletions_pending == 1
+
+
+def test_a_store_deletes_the_other_images_if_one_is_refused(proxy, s3, url):
+    store = ImageStore(url)
+    store.put_all([ONE.data, TWO.data])
+    proxy.fault = failing("DELETE", DENIED, ONE.file_hash.hex())
+    with pytest.raises(ImageStoreError, match="AccessDenied"):
+        store.remove([ONE.file_hash, TWO.file_hash])
+    assert not s3.exists(key(url, TWO))
+
+
+def test_a_store_may_be_an_access_point(running, monkeypatch):
+    access_point, written = "arn:aws:s3:us-east-1:123456789012:accesspoint/faces", []
+    monkeypatch.setattr(S3Client, "write", lambda _client, file, _data: written.append(file))
+    ImageStore(f"s3://{access_point}/batch").put(ONE.data)
+    assert [(file.bucket, file.key) for file in written] == [(access_point, key("batch", ONE))]
+
+
 def test_a_bucket_without_versions_is_never_asked_for_them(proxy, open_files):
     paths = []
     proxy.fault = lambda request: paths.append(request.path)
@@ -640,6 +717,53 @@ def test_a_silent_server_is_asked_only_twice(proxy, url):
     assert len(requests) <= 2
 
 
+def test_an_upload_ends_if_the_server_never_takes_it(url, monkeypatch):
+    monkeypatch.setattr(s3_folders, "QUESTION_SECONDS", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        for name, value in environment(f"http://127.0.0.1:{silent.getsockname()[1]}").items():
+            monkeypatch.setenv(name, value)
+        with pytest.raises(S3Error, match="did not accept the upload") as raised:
+            S3Client({"read_timeout": 0.1}).write(location_of(f"{url}/file"), ONE.data)
+    assert raised.value.trouble is S3Trouble.OUTAGE
+
+
+@pytest.mark.parametrize("listing", [None, DENIED])
+def test_a_slow_upload_goes_on_while_the_server_answers(proxy, s3, url, monkeypatch, listing):
+    monkeypatch.setattr(s3_folders, "UPLOAD_TIMEOUTS", 1_000)
+    asked, uploads = threading.Event(), []
+
+    def hold_upload_until_asked(request):
+        if request.kind == "LIST":
+            asked.set()
+            return listing
+        uploads.append(request)
+        asked.wait()
+        return None
+
+    proxy.fault = hold_upload_until_asked
+    list_first = s3_folders._list_first
+    monkeypatch.setattr(s3_folders, "_list_first", lambda files, file, _: list_first(files, file, 60))
+    client = S3Client({"read_timeout": 0.1, "max_pool_connections": 1})
+    client._spare = S3Client({"read_timeout": 60})._spare  # so that a busy machine cannot miss the answer
+    client.write(location_of(f"{url}/file"), ONE.data)
+    assert len(uploads) == 1
+    assert s3.cat_file(f"{url}/file") == ONE.data
+
+
+def test_a_long_download_that_breaks_off_is_repeated(proxy, s3, url, monkeypatch):
+    monkeypatch.setattr(s3_folders, "PATIENCE_SECONDS", 0)
+    s3.pipe_file(f"{url}/file", ONE.data)
+    proxy.fault = failing("GET", CUT, times=1)
+    assert S3Client().read(location_of(f"{url}/file"), None) == ONE.data
+
+
+def test_an_unfinished_listing_does_not_make_a_forbidden_object_missing(proxy, url, monkeypatch):
+    monkeypatch.setattr(s3_folders, "_list_first", lambda *_: {"IsTruncated": True})
+    proxy.fault = failing("GET", DENIED)
+    with pytest.raises(PermissionError):
+        S3Client().read(location_of(f"{url}/file"), None)
+
+
 def test_a_refused_read_of_a_missing_key_counts_as_missing(proxy, url):
     proxy.fault = failing("GET", DENIED)
     with pytest.raises(FileNotFoundError):
@@ -660,6 +784,24 @@ def test_anonymize_needs_only_its_prefixes_and_skips_only_unreadable_photographs
     assert {"cut.png", "plain.png"} < stored(s3, f"{url}/public").keys()
     (failed,) = report.failed
     assert "The object is archived" in str(failed)
+
+
+def test_an_archived_result_is_not_called_changed_and_keeps_its_review(proxy, s3, url):
+    for name in ("old", "new"):
+        s3.pipe_file(f"{url}/{name}/{name}.png", file_of(scene(64, 64)))
+    anonymize_files(f"{url}/old", f"{url}/public", ALIGNED)
+    path = f"{url}/public/anonymization.json"
+    record = AnonymizationRecord.decode(s3.cat_file(path), path)
+    reviewed = {"old.png": replace(record.images["old.png"], is_checked=True)}
+    s3.pipe_file(path, replace(record, images=reviewed).encode())
+
+    proxy.fault = failing("GET", ARCHIVED, "public/old.png")
+    report = anonymize_files(f"{url}/new", f"{url}/public", ALIGNED)
+    assert list(report.folder.problems()) == [("old.png", "cannot be read")]
+    assert report.folder.checked == 0
+    (failed,) = report.failed
+    assert "The object is archived" in str(failed)
+    assert AnonymizationRecord.decode(s3.cat_file(path), path).images["old.png"].is_checked
 
 
 @pytest.mark.parametrize("fault", [BROKEN, (400, "ExpiredToken", "The provided token has expired.")])
@@ -691,3 +833,8 @@ async def test_submit_and_fetch_wait_out_throttling_and_fetch_names_an_archived_
         assert {path.read_bytes() for path in (tmp_path / "copy").rglob("*.png")} == {ONE.data, THREE.data}
         assert any("the file is archived" in warning for warning in fetched.warnings)
         assert b"facechain_bucket_unreadable_files 1.0" in (await fetch(node, "/metrics"))[1]
+
+        monkeypatch.setattr(batch_downloads, "STEP_BYTES", 1)  # as in a batch too large for one step
+        status, answer = await fetch(node, f"/v1/batches/{read_link(receipt.link).batch.hex()}/dataset.zip")
+        assert status == 503
+        assert re.search(rb"cannot read image \w+: the file is archived", answer)
