@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, Protocol
+from typing import Final
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.marks.generator_model import AnyStage
 
 NAME_KIND: Final = "name_kind"
 """The key under which a run stores the `NameKind` of its data's name."""
@@ -30,22 +31,6 @@ class NameKind(StrEnum):
 
     NEUTRAL = "neutral"
     CHOSEN = "chosen"
-
-
-class NamedStage(Protocol):
-    """A provenance stage, as the producer or the client holds it."""
-
-    @property
-    def stage_type(self) -> StageType: ...
-
-    @property
-    def name(self) -> str: ...
-
-    @property
-    def artifact(self) -> bytes: ...
-
-    @property
-    def details(self) -> Sequence[tuple[str, str]]: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,7 +56,7 @@ class LocalName:
         )
 
 
-def local_names(stages: Sequence[NamedStage], *, is_model_chosen: bool) -> list[LocalName]:
+def local_names(stages: Sequence[AnyStage], *, is_model_chosen: bool) -> list[LocalName]:
     """Return the names in `stages` that come from a local path.
 
     `is_model_chosen` says that the user has named the model, which its record does not show.
@@ -85,12 +70,12 @@ def local_names(stages: Sequence[NamedStage], *, is_model_chosen: bool) -> list[
     ]
 
 
-def _is_named_after_data(stage: NamedStage) -> bool:
+def _is_named_after_data(stage: AnyStage) -> bool:
     if stage.stage_type is not StageType.DATASET or stage.name == NEUTRAL_NAME:
         return False
     details = dict(stage.details)
     return details.keys() >= _OF_A_RUN and NAME_KIND not in details
 
 
-def _is_named_after_file(stage: NamedStage) -> bool:
+def _is_named_after_file(stage: AnyStage) -> bool:
     return stage.stage_type is StageType.TRAINING and FILE_FORMAT in dict(stage.details)

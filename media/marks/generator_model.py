@@ -120,7 +120,7 @@ def distinct_name(name: str, weights: bytes, details: Mapping[str, str]) -> str:
     return f"{name} ({', but '.join(remarks)})" if remarks else name
 
 
-class _AnyStage(Protocol):
+class AnyStage(Protocol):
     """A stage, signed or not."""
 
     @property
@@ -133,7 +133,7 @@ class _AnyStage(Protocol):
     def details(self) -> tuple[tuple[str, str], ...]: ...
 
 
-def name_in(stage: _AnyStage) -> str:
+def name_in(stage: AnyStage) -> str:
     """Return the display name of a stage. For a training stage, this is the model's `distinct_name`."""
     if stage.stage_type is not StageType.TRAINING:
         return stage.name
@@ -163,7 +163,7 @@ def common_model(batch: RegisteredBatch) -> Stage | None:
     return stages[0] if len(stages) == len(batch.parts) and len(names) == 1 else None
 
 
-def name_for_programs(stage: _AnyStage) -> str:
+def name_for_programs(stage: AnyStage) -> str:
     """Return a stage's registered name, for use in machine-readable output.
 
     A remark is added only if a model falsely uses the name of a built-in generator.
