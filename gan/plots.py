@@ -93,8 +93,9 @@ def cluster_scatter(
     """Write a map to `path`, with a dot for each of the 2-D `points`, and the `faces` near their own points.
 
     The dots have the colours of their clusters, `labels`, if these are few enough to be told apart. If the points are
-    only a sample, `sizes` has the clusters' full sizes.
+    only a sample, `sizes` has the clusters' full sizes. Withheld images, whose label is negative, are left out.
     """
+    points, labels = points[labels >= 0], labels[labels >= 0]
     sizes = np.unique(labels, return_counts=True)[1] if sizes is None else sizes
     figure, (axes,) = _figure(1, row_inches=5)
     is_coloured = labels.max(initial=0) < len(COLOURS)

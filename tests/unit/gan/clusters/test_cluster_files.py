@@ -93,3 +93,10 @@ def test_descriptions_of_faces_keep_their_columns_and_go_with_their_clusters(tmp
     assert (tmp_path / "cluster-descriptions.png").exists()
     write_clustering(two_clusters(), NAMES, IMAGES, tmp_path)
     assert not (tmp_path / "cluster-descriptions.png").exists()
+
+
+def test_withheld_points_are_left_off_the_map(tmp_path):
+    points, labels = np.arange(8, dtype=np.float32).reshape(4, 2), np.array([0, 1, 1, -1])
+    plots.cluster_scatter(points, labels, tmp_path / "all.png")
+    plots.cluster_scatter(points[:3], labels[:3], tmp_path / "released.png")
+    assert (tmp_path / "all.png").read_bytes() == (tmp_path / "released.png").read_bytes()
