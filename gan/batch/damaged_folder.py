@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.errors import BatchFolderError
@@ -20,6 +20,9 @@ from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
 from facechain.media.dataset.layout import (
     BATCH_FILE,
+    CHARTS,
+    CLUSTER_DESCRIPTIONS_FILE,
+    CLUSTERING_FOLDER,
     IMAGES,
     MANIFEST_FILE,
     METADATA_FILE,
@@ -33,6 +36,10 @@ from facechain.media.files.synced import sync_files, sync_tree
 
 from .folder import start_building
 from .imagestore import ImageStore
+
+_PNG_START: Final = b"\x89PNG"
+_PNG_END: Final = b"IEND\xaeB`\x82"
+"""The type and the checksum of the chunk that ends every PNG file."""
 
 
 class CannotRepair(BatchFolderError):
@@ -144,7 +151,19 @@ class DamagedFolder:
 
     def _is_lost(self, name: Path, building: Path) -> bool:
         old = self.path / name
-        return old.is_file() and is_cut_short(old.read_bytes(), (building / name).read_bytes())
+        if not old.is_file():
+            return False
+        found, whole = old.read_bytes(), (building / name).read_bytes()
+        if is_cut_short(found, whole):
+            return True
+        # Releases up to 0.14.0 drew other charts, and their table of the clusters lacked the last column.
+        if name.as_posix() in CHARTS:
+            return found.startswith(_PNG_START) and _PNG_END not in found
+        if name == Path(CLUSTERING_FOLDER, CLUSTER_DESCRIPTIONS_FILE):
+            return is_cut_short(
+                found, b"".join(row.rpartition(b",")[0] + b"\n" for row in whole.splitlines())
+            )
+        return False
 
     def _is_same_batch(self, building: Path, lost: frozenset[Path]) -> bool:
         if self.manifest_hash is None:

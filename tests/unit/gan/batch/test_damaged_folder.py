@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
 from facechain.client.batch.batch_reader import read_batch
@@ -59,6 +60,21 @@ def test_a_short_file_is_completed_and_an_edited_image_is_kept(capsys):
     assert "already exists" in refusal(capsys)
     image.write_bytes(b"edited")
     assert "modified" in refusal(capsys)
+
+
+def test_truncated_charts_and_tables_of_an_earlier_release_are_replaced_and_whole_ones_are_kept(capsys):
+    output(capsys, *COMMAND)
+    chart, table = BATCH / "clustering/cluster-medoids.png", BATCH / "clustering/cluster-descriptions.csv"
+    new = {file: file.read_bytes() for file in (chart, table)}
+    Image.new("RGB", (9, 9), "red").save(chart)
+    table.write_text("".join(row.rpartition(",")[0] + "\n" for row in table.read_text().splitlines()))
+    old = {file: file.read_bytes() for file in new}
+    for end, expected in ((None, old), (-3, new)):
+        for file, data in old.items():
+            file.write_bytes(data[:end])
+        (BATCH / "records.bin").write_bytes(b"")
+        output(capsys, *COMMAND)
+        assert {file: file.read_bytes() for file in new} == expected
 
 
 def test_another_command_changes_nothing_and_publishes_no_private_seed(capsys):
