@@ -110,8 +110,9 @@ def cluster(
     digest = write_clustering(result, faces.names, previews, out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed), images=previews)
+    source = before[-1].label if before else None
     write_stages(
-        out, extend(before, clustering_record(result, options, before[-1].label if before else None))
+        out, extend(before, clustering_record(result, options, source, shape=faces.images.shape[1:3]))
     )
     content, lines = clustering_result(result, out, digest, seed=parse_seed(seed))
     emit(content, as_json=as_json, lines=lines)

@@ -28,7 +28,8 @@ from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from .descriptions import csv_text
 from .earlier_clusters import EarlierClusters
 from .files import SHARES_CHART, SHARES_FILE, write_labels, write_table
-from .image_features import THUMBNAIL_SPACE, ClusterBy, FaceFraming, FeatureOptions
+from .image_features import PIXEL_SPACE, THUMBNAIL_SPACE, ClusterBy, FaceFraming, FeatureOptions
+from .stage_record import IMAGE_SIZE
 from .stored_images import StoredImages
 
 CHANCE_DRAWS: Final = 100
@@ -125,7 +126,7 @@ def compare_shares(
         names=stored.faces.names,
         labels=earlier.assign(rows),
         without_face=without_face,
-        warnings=tuple(_warnings(earlier)),
+        warnings=tuple(_warnings(earlier, rows.shape[1:])),
     )
 
 
@@ -152,10 +153,9 @@ def _check_size(earlier: EarlierClusters, stored: StoredImages, space: str, shap
     got = large if space == THUMBNAIL_SPACE else f"{shape[1]}x{shape[0]} pixels"
     if earlier.feature_space == THUMBNAIL_SPACE:
         wanted = large
-    elif layout.is_produced_folder(earlier.folder):  # the model alone cannot tell 32x48 from 48x32
-        batch = read_batch_file(earlier.folder / layout.BATCH_FILE).content
-        wanted = f"{batch.get('width')}x{batch.get('height')} pixels"
-        is_same = is_same and shape[:2] == (batch.get("height"), batch.get("width"))
+    elif size := _recorded_size(earlier):
+        wanted = f"{size} pixels"
+        is_same = is_same and got == wanted
     if not is_same:
         raise DatasetError(
             f"the clusters of {earlier.folder} compare the pixels of images with {wanted}, but the images in "
@@ -164,7 +164,25 @@ def _check_size(earlier: EarlierClusters, stored: StoredImages, space: str, shap
         )
 
 
-def _warnings(earlier: EarlierClusters) -> Iterator[str]:
+def _recorded_size(earlier: EarlierClusters) -> str | None:
+    """Return the size of the earlier images, such as `32x48`, if it is known. The model alone cannot tell that from 48x32."""
+    if not layout.is_produced_folder(earlier.folder):
+        return earlier.details.get(IMAGE_SIZE)
+    batch = read_batch_file(earlier.folder / layout.BATCH_FILE).content
+    return f"{batch.get('width')}x{batch.get('height')}"
+
+
+def _warnings(earlier: EarlierClusters, shape: tuple[int, ...]) -> Iterator[str]:
+    if earlier.feature_space == PIXEL_SPACE and shape[0] != shape[1] and _recorded_size(earlier) is None:
+        yield (
+            f"{earlier.folder} does not record the size of its images, so check that they also had "
+            f"{shape[1]}x{shape[0]} pixels"
+        )
+    if withheld := len(earlier.labels) - int(earlier.sizes.sum()):
+        yield (
+            f"the shares of {earlier.folder} leave out {withheld:,} of its images, which were withheld. Here every "
+            "image gets a cluster, so even the same images can show a difference"
+        )
     if earlier.may_be_merged:
         yield f"{earlier.folder} was clustered with small clusters merged, {_MAY_DIFFER}"
     if layout.is_produced_folder(earlier.folder) and _has_watermarks(face_folder(earlier.folder)):

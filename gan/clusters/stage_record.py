@@ -14,21 +14,31 @@ from facechain.gan.provenance_records import StageRecord, make_record, without_p
 from facechain.gan.result_folders import folder_stages
 
 from .clustering import Clustering, ClusteringOptions
+from .image_features import PIXEL_SPACE
 from .quality import measure_quality
 
 HISTOGRAM_BINS = 32
+IMAGE_SIZE = "image_size"
+"""The detail that has the width and height of images that were clustered by their own pixels, such as `32x48`."""
 
 
-def clustering_record(clustering: Clustering, options: ClusteringOptions, source: str | None) -> StageRecord:
+def clustering_record(
+    clustering: Clustering, options: ClusteringOptions, source: str | None, *, shape: tuple[int, ...] = ()
+) -> StageRecord:
     """Return the provenance record that describes how a batch's images were clustered.
 
     `source` is the label of the record for the earlier step that produced the images, or None if there is
-    none.
+    none. `shape` is the images' height and width, for a clustering outside a batch, where nothing else records them.
     """
     sizes, model = clustering.sizes, hashlib.sha256(clustering.encode()).digest()
     facts = {
         "feature_space": clustering.feature_space,
         **({} if clustering.framing is None else {"framing": clustering.framing}),
+        **(
+            {IMAGE_SIZE: f"{shape[1]}x{shape[0]}"}
+            if shape and clustering.feature_space == PIXEL_SPACE
+            else {}
+        ),
         "components": clustering.basis.shape[0],
         "variance_kept": clustering.explained,
         "clusters_asked": options.clusters,

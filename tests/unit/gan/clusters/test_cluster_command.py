@@ -161,3 +161,22 @@ def test_pictures_of_real_crops_get_a_warning(capsys, images, is_real):
     shutil.make_archive("crops", "zip", "crops")
     assert run(["cluster", "--images", images, "--clusters", "2", "--out", "out"]) == 0
     assert ("real people" in capsys.readouterr().err) == is_real
+
+
+def test_another_shape_with_as_many_pixels_is_refused_or_mentioned(capsys):
+    np.save("wide.npy", np.zeros((3, 8, 32, 3), np.uint8))
+    compare = ("cluster", "--images", "wide.npy", "--out", "out", "--from")
+    output(capsys, "cluster", "--images", "batch", "--clusters", "2", "--out", "earlier")
+    assert "with 16x16 pixels" in failure(capsys, *compare, "earlier")[1]
+    shutil.copytree("batch/clustering", "without-size")
+    (warning,) = output(capsys, *compare, "without-size")["warnings"]
+    assert "check that they also had 32x8 pixels" in warning
+
+
+def test_withheld_images_are_mentioned(capsys):
+    np.save("wide.npy", made_faces(people=4, per_person=6).images[:20, :8])
+    options = ("--clusters", "4", "--k-min-cluster-size", "4", "--small-clusters", "withhold")
+    output(capsys, "cluster", "--images", "wide.npy", *options, "--out", "earlier")
+    result = output(capsys, "cluster", "--images", "wide.npy", "--from", "earlier", "--out", "out")
+    (warning,) = result["warnings"]
+    assert f"leave out {20 - result['earlier_images']} of its images" in warning
