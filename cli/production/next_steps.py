@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
 
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from facechain.gan.faces.generation import AnyGenerator
     from facechain.gan.report.possible_steps import PossibleSteps
     from facechain.gan.report.run_commands import RunCommands
-
-OUTSIDE_OF_EPSILON: Final = "a privacy report and the release filter's threshold are registered with a batch, although ε does not cover them"
 
 
 def say_next(step: str) -> None:
@@ -43,12 +41,14 @@ class RunSteps:
     ) -> RunSteps:
         from facechain.gan.report.possible_steps import PossibleSteps
 
-        return cls(
-            commands=commands, possible=PossibleSteps.of(faces, people=people, holdout_share=holdout_share)
-        )
+        run = commands.generator if isinstance(commands.generator, Path) else None
+        possible = PossibleSteps.of(faces, people=people, holdout_share=holdout_share, run=run)
+        return cls(commands=commands, possible=possible)
 
     def say_next(self, step: str) -> None:
         """Print `step`, after what the operator of a private run should know about the steps that remain."""
+        from facechain.gan.report.run_commands import OUTSIDE_OF_EPSILON
+
         if self.commands.is_private:
             say(OUTSIDE_OF_EPSILON)
         say_next(step)

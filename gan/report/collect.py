@@ -18,7 +18,7 @@ from facechain.gan.errors import ReportError
 from facechain.gan.expression.distribution import Distribution
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import ASSETS, open_generator
+from facechain.gan.faces.load_generator import ASSETS, open_generator, run_folder
 from facechain.gan.json_files import PNG_BYTES_MAX, read_bounded, read_document
 from facechain.gan.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
@@ -234,9 +234,8 @@ def _advice(sources: Sources) -> ReportAdvice:
     )
     names = ("evaluation", "batch", "receipt", "ablation", "faces", "out")
     options = {name: getattr(sources, name) for name in names}
-    return ReportAdvice(
-        commands=commands, options=options, dataset=read_document(sources.run / DATASET_FILE) or {}
-    )
+    dataset = read_document(run_folder(sources.run / GENERATOR_FILE) / DATASET_FILE)
+    return ReportAdvice(commands=commands, options=options, dataset=dataset or {})
 
 
 def _missing(

@@ -10,10 +10,11 @@ from typing import Any, Final
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.command_lines import quote_word
 
-from .possible_steps import EVALUATED_MAX, estimated_filter_options
-from .run_commands import UNKNOWN_DATA, RunCommands, command, unused_path
+from .possible_steps import EVALUATED_MAX, estimated_steps
+from .run_commands import OUTSIDE_OF_EPSILON, UNKNOWN_DATA, RunCommands, command, unused_path
 
 _NO_RUN: Final = Step("this needs the generator's run folder, which is not available")
+_TOO_FEW: Final = Step("this needs a run with more people, both in training and held out")
 _EVALUATED: Final = ("distances", "pixels", "levels", "speed", "codec")
 
 
@@ -29,28 +30,33 @@ class ReportAdvice:
     """The content of the run's `dataset.json`."""
 
     def evaluation(self, *options: str) -> Step:
+        if (count := estimated_steps(self.dataset).evaluated_count) is None:
+            return _TOO_FEW
         given = self.options.get("evaluation")
         out = given or self.commands.evaluation_folder()
-        count = min(EVALUATED_MAX, self.dataset.get("training_images", EVALUATED_MAX))
         options += () if count == EVALUATED_MAX else ("--count", str(count))
         measure = self.commands.evaluate(out, *options, *(("--beside", given) if given else ()))
         return self._then(measure, evaluation=None if out == self.commands.generator else out)
 
     def privacy(self) -> Step:
-        return (
-            self._then(self.commands.privacy_report(estimated_filter_options(self.dataset)))
-            if self._is_run
-            else _NO_RUN
-        )
+        if not self._is_run:
+            return _NO_RUN
+        if not (possible := estimated_steps(self.dataset)).has_privacy_report:
+            return _TOO_FEW
+        return self._with_notice(self._then(self.commands.privacy_report(possible.filter_options)))
 
     def batch(self, *options: str) -> Step:
         out = unused_path(self.commands.sibling("-batch"))
-        filter_options = estimated_filter_options(self.dataset) if self._is_run else None
+        filter_options = estimated_steps(self.dataset).filter_options if self._is_run else None
         produce = self.commands.produce(out, filter_options)
         step = self._then(Command(" ".join((produce, *options))), batch=out, receipt=None)
-        if self._is_run and filter_options is None:
+        if filter_options is not None:
+            return self._with_notice(step)
+        if self._is_run:
             return Step(
-                step, ". The data set is small, so that batch has no release filter and may contain copies"
+                "the data set is too small for the release filter, so a batch may contain copies of training faces. "
+                "To make one for your own eyes, ",
+                step,
             )
         return step
 
@@ -64,6 +70,7 @@ class ReportAdvice:
     def by_part(self) -> dict[str, Step]:
         """Return the advice for each optional part of the report's page, by its key in `PARTS`."""
         data, study = self.commands.data or UNKNOWN_DATA, unused_path(self.commands.sibling("-ablation"))
+        beside = _explained(Step("run ", self._report(faces=data)))
         with_state = Step("this needs the run's training state, and an evaluation: ", self.evaluation())
         return {
             **dict.fromkeys(("claims", "others"), Step()),
@@ -72,7 +79,7 @@ class ReportAdvice:
             **dict.fromkeys(("matrix", "roc"), with_state if self._is_run else _NO_RUN),
             **dict.fromkeys(("clustering", "scatter", "medoids", "sizes"), self.batch()),
             **dict.fromkeys(("sheet", "trail"), self.receipt()),
-            "beside": _explained(Step("run ", self._report(faces=data))),
+            "beside": _TOO_FEW if self.dataset.get("heldout_images") == 0 else beside,
             "ablation": self._then(command("ablation", "--data", data, "--out", study), ablation=study),
             "privacy": self.privacy(),
             "expression": self.batch("--expression"),
@@ -82,6 +89,10 @@ class ReportAdvice:
     @property
     def _is_run(self) -> bool:
         return isinstance(self.commands.generator, Path)
+
+    def _with_notice(self, step: Step) -> Step:
+        """Warn the operator of a private run. The warning comes first, so that `first_command_of` keeps it."""
+        return Step(f"{OUTSIDE_OF_EPSILON}. If you accept that, ", step) if self.commands.is_private else step
 
     def _then(self, first: Command, **options: Path | None) -> Step:
         return _explained(Step("run ", first, ", and then ", self._report(**options)))

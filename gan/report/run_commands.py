@@ -22,6 +22,7 @@ from facechain.media.system.command_lines import join_words
 
 UNKNOWN_DATA: Final = "FACES"
 """Stands for the real faces in a command, where their path is not known. A run does not record it."""
+OUTSIDE_OF_EPSILON: Final = "a privacy report and the release filter's threshold are registered with a batch, although ε does not cover them"
 _RESERVED_NAMES: Final = frozenset({*BUILT_IN, "embedded"})
 
 

@@ -124,13 +124,10 @@ def test_what_was_not_measured_is_named_with_its_command(everything: dict[str, P
     out = tmp_path / "report.html"
     result = invoke(everything["run"], "--out", out, "--mining-blocks", 2, "--json")
     missing = json.loads(result.stdout)["missing"]
-    for command in (
-        "facechain evaluate",
-        "facechain produce",
-        "facechain privacy-report",
-        "facechain submit",
-    ):
+    for command in ("facechain produce", "facechain submit"):
         assert any(command in line for line in missing)
+    for part in ("the evaluation", "the privacy stage"):  # this run has only 12 people
+        assert any(line.startswith(f"{part}: this needs a run with more people") for line in missing)
     page = Page(out.read_text())
     assert "not measured" in page.text
     assert "no privacy claims" in page.text
