@@ -300,7 +300,7 @@ def _say_next_step(source: str | Path, loaded: "AnyGenerator", faces: "FaceSet",
     from facechain.consensus.enums_and_permissions import StageType
     from facechain.gan.faces.load_generator import BUILT_IN, records_of
     from facechain.gan.provenance_records import find_label
-    from facechain.gan.report.run_commands import RunCommands, unused_path
+    from facechain.gan.report.run_commands import OUTSIDE_OF_EPSILON, RunCommands, unused_path
     from facechain.gan.training.training_data import TrainingData
 
     known, run = TrainingData.of(loaded), run_of(loaded)
@@ -315,6 +315,8 @@ def _say_next_step(source: str | Path, loaded: "AnyGenerator", faces: "FaceSet",
     if is_built_in:
         say_next(Step("to make a batch, run ", commands.produce(out, None)))
     elif commands.data is None:
+        if commands.is_private:
+            say(OUTSIDE_OF_EPSILON)
         say_next(
             Step("to make a filtered batch, run ", commands.produce(out), " with the training data as FACES")
         )
@@ -347,8 +349,10 @@ def _evaluate_images(images: Path, request: _Request) -> None:
     options = request.options
     with progress_bar(None, "decode") as advance:
         sample = ImageSample.open(images, options.count, advance)
-    faces = sample.framed_alike(request.data, load_faces(request.data, sample.side))
-    if (share := sample.holdout_share(faces)) is not None:
+    as_read = load_faces(request.data, sample.side, rules=sample.reading_rules)
+    split = sample.recorded_split(sample.framed_alike(request.data, as_read))
+    faces = split.faces
+    if (share := split.share) is not None:
         asked = None if is_default("holdout_share") else options.holdout_share
         options = replace(options, holdout_share=min(share, share if asked is None else asked))
         _warn_if_lowered(asked, options.holdout_share)
@@ -369,20 +373,17 @@ def _evaluate_images(images: Path, request: _Request) -> None:
     )
     if warning := warning_of_framing(framing_difference([faces.images], sample.images)):
         say_warning(warning)
-    if share is None:
+    if not split.is_confirmed:
         say("facechain cannot tell whether the generator of these images was trained on the held-out people")
     if request.out is not None:
         say(f"written: {request.out / REPORT_FILE}")
     say(
         "an evaluation of images is never registered. To register one, evaluate their generator with --generator"
     )
-    out = unused_path(Path(f"{images.resolve().stem}-clusters"))
-    say_next(
-        Step(
-            "to see what kinds of faces the set has, run ",
-            command("cluster", "--images", images, "--out", out),
-        )
-    )
+    if sample.has_one_size:  # `cluster` accepts no others
+        out = unused_path(Path(f"{images.resolve().stem}-clusters"))
+        cluster = command("cluster", "--images", images, "--out", out)
+        say_next(Step("to see what kinds of faces the set has, run ", cluster))
 
 
 def _secret() -> bytes:

@@ -5,15 +5,18 @@ Nothing proves which generator made such images, so their evaluation has no prov
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Final, Self
 
 import numpy as np
 
+from facechain.consensus.audit.privacy_claims import data_commitment
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.datasets import IMAGE_SUFFIXES, FaceSet, Pixels
+from facechain.gan.data.datasets import IMAGE_SUFFIXES, FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import decode_image
 from facechain.gan.data.face_framing import (
     FaceFraming,
@@ -22,15 +25,18 @@ from facechain.gan.data.face_framing import (
     recognise_framing,
 )
 from facechain.gan.data.framing_check import framing_difference
+from facechain.gan.data.identities import PeopleRule
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import File, list_files
-from facechain.gan.data.reading_rules import LATEST_RULES
+from facechain.gan.data.reading_rules import LATEST_RULES, READING_RULES, ReadingRules
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError, DatasetError
 from facechain.gan.faces.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
-from facechain.gan.provenance_records import StageRecord
+from facechain.gan.provenance_records import StageRecord, training_record
 from facechain.gan.result_folders import check_result_folder, face_folder, folder_stages, is_chart
+from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.pixels.open_image import open_with_pillow
 
 from .evaluate import Evaluation, EvaluationOptions, OnProgress, measure_images, real_samples, sample_facts
 from .evaluated_faces import EvaluatedFaces, secret_of_this_process
@@ -42,6 +48,18 @@ SIDE_MAX: Final = 128
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RecordedSplit:
+    """What the records of some images say about the people whom their generator never saw."""
+
+    faces: FaceSet
+    """The real faces, with their people named as in training if `is_confirmed`."""
+    share: float | None = None
+    """The share of the people that was held out. None unless the records say that the generator learned these faces."""
+    is_confirmed: bool = False
+    """Whether holding out that share of `faces` gives the numbers of images and people that the training recorded."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ImageSample:
     """Evenly spaced images of a folder or archive, as squares of one size. Copies stay in, since they are published too."""
 
@@ -50,6 +68,8 @@ class ImageSample:
     """The number of images from which the sample was taken."""
     stages: tuple[StageRecord, ...]
     """The records that facechain wrote beside the images, if any."""
+    has_one_size: bool
+    """Whether the files of the sample all had the same width and height."""
 
     @classmethod
     def open(cls, path: Path, count: int, advance: Callable[[int], object] = lambda _: None) -> Self:
@@ -65,30 +85,62 @@ class ImageSample:
             )
         chosen = set(np.linspace(0, available - 1, min(count, available)).round().astype(np.int64).tolist())
         images: list[Pixels] = []
-        side = 0
+        side, sizes = 0, set()
         for number, file in enumerate(_image_files(folder)):
             if number in chosen:
                 data = file.read()
                 side = side or min(SIDE_MAX, *decode_image(file.path, data, None).shape[:2])
                 images.append(decode_image(file.path, data, side))
+                with warnings.catch_warnings(action="ignore"), open_with_pillow(data) as header:
+                    sizes.add(header.size)
                 advance(1)
-        return cls(images=np.stack(images), available=available, stages=folder_stages(path))
+        return cls(
+            images=np.stack(images),
+            available=available,
+            stages=folder_stages(path),
+            has_one_size=len(sizes) == 1,
+        )
 
     @property
     def side(self) -> int:
         return int(self.images.shape[1])
 
-    def holdout_share(self, faces: FaceSet) -> float | None:
-        """Return the share of people that the images' generator held out, if their records say that it learned `faces`.
+    @property
+    def reading_rules(self) -> ReadingRules:
+        """The rules by which to read the real faces: those that `rules_of_generator` gives for the images' generator."""
+        training, data = training_record(self.stages), self._data_stage
+        if data is not None and not (training and built_in_generator(training.artifact)):
+            with suppress(DatasetError):  # `recorded_split` notices if a later release chose other files
+                return ReadingRules.recorded_as(dict(data.details).get(READING_RULES))
+        return LATEST_RULES
 
+    @property
+    def _data_stage(self) -> StageRecord | None:
+        return next((stage for stage in reversed(self.stages) if stage.stage_type is StageType.DATASET), None)
+
+    def recorded_split(self, faces: FaceSet) -> RecordedSplit:
+        """Work out from the records which people of `faces` the images' generator held out.
+
+        The records do not say by which rule the people were named, so every rule is tried against the recorded counts.
         A private run does not publish the digest of its faces, so their number has to do.
         """
-        for stage in self.stages:
-            details = dict(stage.details)
-            is_same = stage.artifact.hex() == faces.digest or details.get("images") == str(len(faces))
-            if stage.stage_type is StageType.DATASET and is_same and "heldout_share" in details:
-                return float(details["heldout_share"])
-        return None
+        stage = self._data_stage
+        if stage is None or "heldout_share" not in (details := dict(stage.details)):
+            return RecordedSplit(faces=faces)
+        share = float(details["heldout_share"])
+        recorded = [details.get(name) for name in ("images", "identities", "heldout_images")]
+        fitting: dict[frozenset[str], FaceSet] = {}
+        for rule in PeopleRule:
+            named = faces.named_by(rule)
+            held_out = split_by_identity(named, holdout_share=share)[1].names
+            counts = (len(named), len(set(named.identities) - {""}), len(held_out))
+            if list(map(str, counts)) == recorded:
+                fitting.setdefault(frozenset(held_out), named)
+        has_digest = stage.artifact.hex() in {faces.digest, faces.former_digest}
+        if len(fitting) == 1 and (has_digest or data_commitment(self.stages) is not None):
+            return RecordedSplit(faces=fitting.popitem()[1], share=share, is_confirmed=True)
+        is_same = has_digest or details.get("images") == str(len(faces))
+        return RecordedSplit(faces=faces, share=share if is_same else None)
 
     def framed_alike(self, path: Path, faces: FaceSet) -> FaceSet:
         """Return the real `faces` of `path`, cut like these images if those have a built-in generator's framing."""

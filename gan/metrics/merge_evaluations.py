@@ -17,7 +17,11 @@ from facechain.consensus.audit.privacy_claims import DATA_DIGEST, WITHHELD
 from facechain.gan.errors import CheckpointError, ReportError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, find_generator
+from facechain.gan.faces.onnx_generator import ONNX_FILE
 from facechain.gan.json_files import read_document
+from facechain.gan.provenance_records import read_stages
+from facechain.gan.result_folders import check_result_folder
+from facechain.media.dataset.layout import STAGE_FILE
 
 from .discriminator import DiscriminatorMetrics
 from .evaluate import REPORT_FILE, SPLIT, Evaluation
@@ -94,8 +98,20 @@ def earlier_share(earlier: Mapping[str, Any], limit: Callable[[float], float]) -
 
 
 def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
-    """Raise `ReportError` if an evaluation of `loaded` in `folder` would replace the records of another generator."""
-    if (folder / SAFETENSORS_FILE).is_file() and file_digest(find_generator(folder)) != loaded.digest:
+    """Check that an evaluation of `loaded` may be written into `folder`.
+
+    Raises:
+        ReportError: it would replace the records of another generator.
+        ConfigError: the folder is a batch, or a run that has no generator yet.
+    """
+    is_trained = (folder / SAFETENSORS_FILE).is_file()
+    if not is_trained and not (folder / ONNX_FILE).is_file():
+        if not is_registered_from(folder, loaded):
+            check_result_folder(folder)
+        return
+    if (own := file_digest(find_generator(folder))) == loaded.digest:
+        return
+    if is_trained or any(stage.artifact == own for stage in read_stages(folder / STAGE_FILE)):
         raise ReportError(
             f"{folder} contains a generator other than {loaded.path}, and the evaluation would replace "
             "its records",

@@ -6,13 +6,20 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import open_dataset, split_by_identity
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.metrics import evaluate, extractors
 from facechain.gan.metrics.extractors import Features
+from facechain.gan.provenance_records import make_record, write_stages
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.faces import made_faces, write_folder
+from support.onnx_generators import write_portraits
 
 EVALUATE = ("evaluate", "--data", "faces", "--holdout-share", "0.4", "--count", "12", "--device", "cpu")
 pytestmark = pytest.mark.usefixtures("cpu")
@@ -94,3 +101,40 @@ def test_an_evaluation_of_images_stays_apart_from_all_records(capsys):
     ):
         assert cause in failure(capsys, *EVALUATE, "--images", "batch", *options)[1]
     assert not list(Path().rglob("evaluation.json"))
+
+
+@pytest.mark.parametrize("miscount", [0, 1])
+def test_images_are_compared_with_the_people_that_their_run_held_out_or_get_a_caveat(capsys, miscount):
+    Path("faces/labels.csv").unlink()
+    guessed = open_dataset(Path("faces"), resolution=16)
+    named = guessed.named_by(PeopleRule.TABLES)  # a private run does not guess that folders are people
+    held_out = len(split_by_identity(named, holdout_share=0.5)[1])
+    by_default = split_by_identity(guessed, holdout_share=0.5)[1]
+    assert len(by_default) != held_out
+    facts = {"images": 60, "identities": 0, "heldout_images": held_out + miscount, "heldout_share": 0.5}
+    data = make_record(StageType.DATASET, "faces", facts, source=None, artifact=bytes.fromhex(named.digest))
+    write_stages(shutil.copytree(Path("faces"), Path("set")), [data])
+    assert run(["evaluate", "--images", "set", "--data", "faces", "--no-distances", "--json"]) == 0
+    printed = capsys.readouterr()
+    assert ("cannot tell whether" in printed.err) == bool(miscount)
+    assert json.loads(printed.out)["real_faces"] == (len(by_default) if miscount else held_out)
+
+
+def test_only_images_of_one_size_are_led_to_cluster(capsys):
+    shutil.copytree("faces", "mixed")
+    Image.new("RGB", (20, 24)).save("mixed/other.png")
+    for images in ("faces", "mixed"):
+        assert run([*EVALUATE, "--images", images, "--count", "99", "--no-distances"]) == 0
+        assert ("facechain cluster" in capsys.readouterr().err) == (images == "faces")
+
+
+def test_an_evaluation_of_a_generator_spares_a_batch_and_the_records_of_another_generator(capsys):
+    produce(capsys)
+    Path("other").mkdir()
+    write_portraits(Path("other/generator.onnx"), side=16)
+    evaluate_into = (*EVALUATE, "--generator", "run", "--no-distances", "--out")
+    output(capsys, *evaluate_into, "other")
+    output(capsys, *evaluate_into, "other", "--beside", "other")
+    write_stages(Path("other"), open_any_generator("other")[1])
+    assert "would replace its records" in failure(capsys, *evaluate_into, "other")[1]
+    assert "is a batch" in failure(capsys, *evaluate_into, "batch")[1]
