@@ -96,7 +96,7 @@ _SECTIONS: Final = {
         "cli.production.crop:crop": "Find, align and crop the faces in photographs, for training.",
         "cli.production.train:train": "Train a generator on real faces.",
         "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
-        "cli.production.evaluate:evaluate": "Measure the quality of a generator against held-out people.",
+        "cli.production.evaluate:evaluate": "Measure a generator or a set of images against held-out people.",
         "cli.production.privacy_report:privacy_report": "Test whether a generator or a set reveals real people.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",

@@ -35,7 +35,6 @@ _FOR_NEW_CLUSTERS = (
         "k-means": ["--components", "--cluster-backend", "--seed"],
     },
     epilog=examples(
-        "facechain cluster --images faces/ --out clusters/",
         "facechain cluster --images faces/ --cluster-by face --clusters 8 --out clusters/",
         "facechain cluster --images faces.npy --clusters 0 --umap --out clusters/",
         "facechain cluster --images other-faces/ --from batch/ --out comparison/",

@@ -53,7 +53,7 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     cls=SectionedCommand,
     sections={
         USUAL: ["--generator", "--images", "--data", "--count", "--network", "--out", "--device"],
-        "Measurement": ["--distances", "--holdout-share", "--rounds", "--seed", "--beside"],
+        "Measurement": ["--distances", "--holdout-share", "--rounds", "--seed", "--beside", "--verbose"],
         "Weights": [
             "--checkpoint",
             "--inception-weights",
@@ -63,10 +63,8 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
         ],
     },
     epilog=examples(
-        "facechain evaluate --data faces.zip --count 5000",
         "facechain evaluate --generator run --data faces.zip --out run",
         "facechain evaluate --images batch --data faces.zip --out measured",
-        "facechain evaluate --generator run/ --data faces.zip --count 2000 --network dinov2",
         "facechain evaluate --data faces.zip --count 2000 --network inception-torchvision",
     ),
 )
@@ -170,7 +168,7 @@ def evaluate(
     images: Path | None = None,
     verbose: bool = False,
 ) -> None:
-    """Measure the quality of a generator, or of finished images, against held-out people.
+    """Measure a generator or a set of images against held-out people.
 
     The command compares generated faces with photographs of people who were left out of training. For each
     chosen feature network, such as Inception, it reports distances, precision and recall, beside the same figures for

@@ -107,7 +107,7 @@ def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "Tr
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--data", "--recognizer", "--sheet", "--folders-are-people"],
+        USUAL: ["--data", "--recognizer", "--sheet", "--folders-are-people", "--verbose"],
         "Measuring": [
             "--detector",
             "--generated",
