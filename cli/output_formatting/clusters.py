@@ -26,14 +26,13 @@ def clustering_result(
     from facechain.gan.clusters.image_features import FaceFraming
     from facechain.gan.clusters.quality import measure_quality
 
-    without_face = result.without_face if result.framing is FaceFraming.DETECT else None
     content: dict[str, object] = {
         "out": str(out),
         "images": len(result.labels),
         "withheld": len(result.labels) - int(result.sizes.sum()),
         "clusters": len(result.centroids),
         "feature_space": result.feature_space,
-        **({"framing": result.framing, "without_face": without_face} if result.framing else {}),
+        **({"framing": result.framing, "without_face": result.without_face} if result.framing else {}),
         "smallest": int(result.sizes.min()),
         "largest": int(result.sizes.max()),
         "variance_kept": round(result.explained, 4),
@@ -41,6 +40,8 @@ def clustering_result(
         "model_sha256": digest.hex(),
     }
     shown = content | {"representatives": f"{out / CLUSTER_DESCRIPTIONS_FILE}, {out / MEDOIDS_FILE}"}
+    if result.framing is not FaceFraming.DETECT:  # no detector looked; scripts still get their number
+        shown.pop("without_face", None)
     lines = facts(
         (name.replace("_", " "), plain(value)) for name, value in shown.items() if value is not None
     )

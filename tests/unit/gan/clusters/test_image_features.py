@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.clusters import face_attributes
 from facechain.gan.clusters.clustering import ClusteringOptions, cluster_features, cluster_images
@@ -172,7 +173,8 @@ def test_portraits_are_clustered_by_the_face_unless_the_user_chooses(faces, tmp_
     command = ("cluster", "--images", folder, "--out", str(tmp_path / "out"))
     result = output(capsys, *command)
     assert result["framing"] == "fairface"
-    assert result["without_face"] is None, "no detector looked"
+    assert run(list(command)) == 0
+    assert "without face" not in capsys.readouterr().out, "no detector looked"
     assert output(capsys, *command, "--cluster-by", "pixels")["feature_space"] == "pca-of-pixels-at-32x32"
 
 
