@@ -60,7 +60,7 @@ def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[
         else:
             assert (language, steps[-1].shown) == ("text", ""), f"this block would not be tested:\n{block}"
             steps[-1].shown = block
-        if named := re.search(r"exit\scode\s(?:is\s)?(\d+)", after):
+        if named := re.search(r"exit\scode\s(?:is\s)?(\d+)", after.partition("\n#")[0]):
             steps[-1].exit_code = int(named[1])
     return steps
 

@@ -16,6 +16,7 @@ from facechain.client.submitting import finality
 from facechain.client.submitting.statement_signing import Author
 from facechain.client.witnessing import witness
 from facechain.client.witnessing.vote_file import Vote, VoteFile
+from facechain.node.api.base.node_interface import PeerInfo
 from facechain.node.settings.data_dir import DataDir
 from support.deadline import wait_until
 from support.governance import ALICE, BOB, LAB, governance
@@ -60,7 +61,15 @@ def witnessing(net, key, *, depth):
 @pytest.fixture
 def has_peers(net, monkeypatch):
     """A witness with a quorum above one does not vote beside a node without peers."""
-    monkeypatch.setattr(net.node.node, "peers", lambda: [None])
+    peer = PeerInfo(
+        node_key=bytes(32),
+        address="127.0.0.1:7440",
+        inbound=True,
+        height=0,
+        user_agent="",
+        connected_seconds=1,
+    )
+    monkeypatch.setattr(net.node.node, "peers", lambda: [peer])
 
 
 @pytest.mark.usefixtures("has_peers")
