@@ -125,14 +125,18 @@ class S3Bucket:
             if client.delete(self._path(digest)):
                 self._note_versions(is_kept=True)
                 return True
-        return self.keeps_versions and self.may_have_versions(digest)  # not every provider marks its answer
+        # Not every provider marks its answer, and some mark uploads without having any versions.
+        return self.keeps_versions and self.may_have_versions(digest, if_unsupported=False)
 
-    def may_have_versions(self, digest: bytes) -> bool:
-        """Return False only if the bucket confirms that no version of a deleted file is left, or that it has no versions."""
+    def may_have_versions(self, digest: bytes, *, if_unsupported: bool = True) -> bool:
+        """Return False only if the bucket confirms that no version of a deleted file is left.
+
+        `if_unsupported` is the answer for a provider that cannot list versions at all.
+        """
         try:
             return self.client().has_versions(self._path(digest))
         except S3Error as error:  # the permission is optional
-            return code_of(error.__cause__ or error) != "NotImplemented"
+            return if_unsupported or code_of(error.__cause__ or error) != "NotImplemented"
 
     def _note_versions(self, *, is_kept: bool) -> None:
         if is_kept and not self.keeps_versions:

@@ -593,6 +593,17 @@ def test_a_deletion_is_checked_if_only_uploads_show_versions(proxy, open_files, 
     assert files.remote.health().old_versions == remaining
 
 
+def test_an_old_version_stays_reported_if_the_provider_cannot_list_versions(proxy, open_files):
+    files = filled(open_files())
+    files.remote.bucket.keeps_versions = True
+    proxy.fault = lambda request: "versions" in request.path and DENIED
+    files.remove([ONE.file_hash])
+    settle(files)
+    proxy.fault = lambda request: "versions" in request.path and (501, "NotImplemented", "Not implemented")
+    files.remote.check_old_versions()
+    assert files.remote.health().old_versions == 1
+
+
 def test_versions_from_before_a_suspension_are_reported_with_one_warning(open_files, s3, caplog):
     s3.mkdir("suspended")
     versioning = partial(s3.call_s3, "put_bucket_versioning", Bucket="suspended")
