@@ -207,7 +207,8 @@ def _check_store(url: str | None, marker: str | None) -> bool:
     try:
         store = ImageStore(url)
         store.check()
-        probe = store.put(STORE_PROBE + uuid4().bytes)
+        # One of 256 keys in a bucket: few workers write the same, and few stay if none may be deleted.
+        probe = store.put(STORE_PROBE + uuid4().bytes[: 1 if store.folder is None else None])
     except ImageStoreError as error:
         raise ImageStoreError(f"on a Ray worker: {error.message}", advice=error.advice) from error
     with suppress(ImageStoreError):  # the credentials may allow only writing

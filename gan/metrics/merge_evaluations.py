@@ -21,7 +21,7 @@ from facechain.gan.faces.onnx_generator import ONNX_FILE
 from facechain.gan.json_files import read_document
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.result_folders import check_result_folder
-from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.layout import STAGE_FILE, batch_at
 
 from .discriminator import DiscriminatorMetrics
 from .evaluate import REPORT_FILE, SPLIT, Evaluation
@@ -102,11 +102,16 @@ def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
 
     Raises:
         ReportError: it would replace the records of another generator.
-        ConfigError: the folder is a batch, or a run that has no generator yet.
+        ConfigError: the folder is a run that has no generator yet.
     """
     is_trained = (folder / SAFETENSORS_FILE).is_file()
     if not is_trained and not (folder / ONNX_FILE).is_file():
-        if not is_registered_from(folder, loaded):
+        if batch_at(folder):  # it keeps its records in another file
+            logging.getLogger(__name__).warning(
+                "warning: %s is a batch, and audits will report the evaluation's files in it as foreign",
+                folder,
+            )
+        elif not is_registered_from(folder, loaded):
             check_result_folder(folder)
         return
     if (own := file_digest(find_generator(folder))) == loaded.digest:

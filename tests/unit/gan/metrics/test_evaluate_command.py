@@ -128,7 +128,7 @@ def test_only_images_of_one_size_are_led_to_cluster(capsys):
         assert ("facechain cluster" in capsys.readouterr().err) == (images == "faces")
 
 
-def test_an_evaluation_of_a_generator_spares_a_batch_and_the_records_of_another_generator(capsys):
+def test_an_evaluation_of_a_generator_spares_a_batch_and_the_records_of_another_generator(capsys, caplog):
     produce(capsys)
     Path("other").mkdir()
     write_portraits(Path("other/generator.onnx"), side=16)
@@ -137,4 +137,7 @@ def test_an_evaluation_of_a_generator_spares_a_batch_and_the_records_of_another_
     output(capsys, *evaluate_into, "other", "--beside", "other")
     write_stages(Path("other"), open_any_generator("other")[1])
     assert "would replace its records" in failure(capsys, *evaluate_into, "other")[1]
-    assert "is a batch" in failure(capsys, *evaluate_into, "batch")[1]
+    before = Path("batch/batch.json").read_bytes()
+    output(capsys, *evaluate_into, "batch")
+    assert "batch is a batch" in caplog.text
+    assert Path("batch/batch.json").read_bytes() == before
