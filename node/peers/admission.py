@@ -86,6 +86,10 @@ class PeerAdmission:
         put_bounded(self._keys, endpoint, node_key, KEYS_MAX, refresh=True)
         put_bounded(self._found_at, endpoint, time.monotonic(), KEYS_MAX, refresh=True)
 
+    def has_answered(self, endpoint: Endpoint) -> bool:
+        """Return whether a dial has found any node at this address."""
+        return endpoint in self._keys
+
     def is_at(self, link: PeerLink, endpoint: Endpoint) -> bool:
         """Return whether a connection counts as one with the node at an address.
 

@@ -242,11 +242,14 @@ class Dialer:
     def _is_unwanted_at(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> bool:
         """Return whether a dial to a configured peer should end as soon as it has found this key.
 
-        It should if the node is banned or already connected. Only a connection that relays nothing but blocks is
-        replaced, because a configured peer should get statements too.
+        It should if the node is banned, or is connected and counts as the one at this address. The first dial to an
+        address replaces any other connection, which may be dead. Later ones do not, or nodes behind a balancer would
+        keep replacing theirs. A connection that relays only blocks is still replaced, to get statements too.
         """
-        links = (link for link in self._hub.links.values() if link.node_key == node_key)
-        is_connected = any(not link.blocks_only or self._door.is_at(link, endpoint) for link in links)
+        links = [link for link in self._hub.links.values() if link.node_key == node_key]
+        is_connected = any(self._door.is_at(link, endpoint) for link in links)
+        if self._door.has_answered(endpoint):
+            is_connected = is_connected or any(not link.blocks_only for link in links)
         return is_connected or self._door.is_banned_by_operator(node_key)
 
     def _on_found(self, endpoint: peer_entry.Endpoint, node_key: bytes) -> None:
