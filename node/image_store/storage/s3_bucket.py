@@ -142,7 +142,7 @@ class S3Bucket:
         if is_kept and not self.keeps_versions:
             _log.warning(
                 "the bucket of %s keeps old versions, so erased files remain in it until a lifecycle rule "
-                "expires them; see 'Keep uploads in S3' in the manual",
+                "expires them",
                 self.url,
             )
             self.keeps_versions = True
