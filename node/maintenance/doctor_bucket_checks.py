@@ -60,8 +60,8 @@ def _versions(bucket: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield warning(
             "old versions",
             f"the bucket keeps old versions, so erased files remain readable in it ({count:,} now)",
-            "add the lifecycle rule from 'Keep uploads in S3' in the manual, and allow the node to list versions "
-            "(s3:ListBucketVersions) so that it sees them expire",
+            "add a lifecycle rule with NoncurrentVersionExpiration for the node's prefix, and allow the node to "
+            "list versions (s3:ListBucketVersions) so that it sees them expire",
         )
     elif bucket["keeps_versions"]:
         found = "the bucket keeps old versions, so erased files remain until a lifecycle rule expires them"
