@@ -23,7 +23,6 @@ from facechain.client.submitting.checks.withdrawn_models import (
     check_models,
     known_stages,
     named_stages,
-    renamed_stages,
 )
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence
 from facechain.client.submitting.outbox.store import Draft, Outbox
@@ -90,11 +89,11 @@ class AdvanceSigner:
         await in_thread(self._save, rows)
 
     async def _refusal(self, draft: Draft) -> ModelWithdrawnError | None:
-        outbox, author = Outbox(self._queue.folder), self._key.public
-        ids = known_stages(outbox, self._genesis.network_id, author, draft.stages)
-        renamed = await renamed_stages(self._api, outbox, author, draft.stages, ids)
+        ids = known_stages(
+            Outbox(self._queue.folder), self._genesis.network_id, self._key.public, draft.stages
+        )
         try:
-            await check_models(self._api, draft.stages, ids, named_stages(draft), renamed=renamed)
+            await check_models(self._api, draft.stages, ids, named_stages(draft))
         except ModelWithdrawnError as error:
             return error
         return None

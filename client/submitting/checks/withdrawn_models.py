@@ -19,7 +19,7 @@ from facechain.client.submitting.outbox.store import drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.steps import Command, Step, joined
-from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.enums_and_permissions import Kind, StageType
 
 from .renamed_stages import STAGE_NAMES, earlier_stages
 
@@ -60,12 +60,14 @@ def known_stages(
 async def renamed_stages(
     client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], ids: Mapping[str, bytes]
 ) -> list[bytes]:
-    """Return the ids under which `author` registered the same data or weights with another name.
+    """Return the ids under which `author` registered the same data with another name, and the model trained on it.
 
-    A stage that the author has dropped from the outbox is left out, since that is the way to register it afresh.
+    A model that gets another name counts as another model, as does another version. A stage that the author has dropped
+    from the outbox is left out too, since that is the way to register it afresh.
     """
     earlier = await earlier_stages(client, author, stages, ids)
-    return [stage.id for stage in earlier if outbox.knows_stage(stage.id)]
+    same = (stage for stage in earlier if stage.stage_type is StageType.DATASET or not stage.is_renamed)
+    return [stage.id for stage in same if outbox.knows_stage(stage.id)]
 
 
 async def check_models(
