@@ -33,9 +33,10 @@ def _submit(world, at, data, more="", *, mines=True):
     data.write()
     world.sets[data.number] = data
     line = f"submit --batch {data.folder} {OPTIONS[data.kind]} {more} --yes"
+    before = world.chain(at)
     if not _sign_batch(world, at, data, line, mines=mines):
         return False
-    _check_uploads(world, at, data)
+    _check_uploads(world, at, data, before)
     return True
 
 
@@ -46,11 +47,14 @@ def _sign_batch(world, at, data, line, *, mines=True):
     return world.sign(line, key, at, succeeds=succeeds, mines=mines).code == 0
 
 
-def _check_uploads(world, at, data):
+def _check_uploads(world, at, data, before):
+    """Check that the node has the files. `before` is the chain that the author saw while uploading."""
     if data.kind not in UPLOADED:
         return
     stored, images = at.images_on_disk, [image for image in data.images if image not in data.attached]
     for image in images:
+        if before.result(image.pixel_hash) == "withdrawn":
+            continue  # it is not uploaded, even if the block of its batch then ends the withdrawal
         if is_due(world, at, image.file_hash) and image.pixel_hash not in world.named_for_erasure:
             world.check(
                 "act-takes-effect", image.file_hash in stored, image.file_hash.hex(), world.last_answer
@@ -83,11 +87,12 @@ def produce(world, *, at, new, author, kind):
         (source / f"person-{number}").mkdir(parents=True)
         (source / f"person-{number}/0.png").write_bytes(image.data)
     options = f"{PRODUCED[kind].format(number=new, source=source)} --clusters 1 --cluster-by pixels"
+    before = world.chain(at)
     is_sent = _sign_batch(world, at, data, f"produce {options} --out {data.folder} --yes")
     if images := tuple(describe(path.read_bytes()) for path in sorted(data.folder.glob("images/*.png"))):
         world.sets[new] = replace(data, images=images)
     if is_sent:
-        _check_uploads(world, at, world.sets[new])
+        _check_uploads(world, at, world.sets[new], before)
     return is_sent
 
 
