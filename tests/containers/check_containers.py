@@ -106,7 +106,7 @@ def backup_services(image: str) -> dict[str, Any]:
     as_root = {"user": "0:0", "entrypoint": install, "command": ["/backups"], "volumes": ["backups:/backups"]}
     services = {"lab-folder": once | as_root}
     for verb in ("backup", "restore"):
-        words = documented_words(f"docker run .* db {verb}")
+        words = documented_words(rf"docker run .* db {verb} .*\$backup")
         volumes = [word.replace(folder, "backups") for word in words if ":/" in word]
         command = [word.replace("$backup", "/backups/first") for word in words[words.index(image) + 1 :]]
         services[f"lab-{verb}"] = once | {"volumes": volumes, "command": command}

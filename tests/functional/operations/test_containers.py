@@ -13,6 +13,7 @@ from urllib.request import Request, urlopen
 import pytest
 import yaml
 
+from containers.check_containers import single_server_services
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
 from facechain.consensus.enums_and_permissions import Role
@@ -108,6 +109,15 @@ def test_producer_mines_with_the_key_that_is_handed_to_it(compose: dict[str, Any
     assert tuple(founder["command"][2:]) == NODES
     assert compose["services"]["producer"]["environment"]["FACECHAIN_NODE_MINING_KEY"] == "producer"
     assert compose["services"]["producer"]["image"] == "facechain:generator"
+
+
+def test_the_check_of_containers_finds_its_commands_in_the_manual():
+    services = single_server_services()
+    assert services["lab-init"]["command"][:2] == ["network", "init"]
+    for verb in ("backup", "restore"):
+        command = services[f"lab-{verb}"]["command"]
+        assert command[:2] == ["db", verb]
+        assert "/backups/first" in command
 
 
 def found(network: Path, nodes: Path) -> str:
