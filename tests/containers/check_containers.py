@@ -22,7 +22,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -75,7 +75,7 @@ def documented_audit(engine: Docker | Buildah, image_hash: str, work: Path) -> l
     (work / file).write_text(engine.inside(service, *command.split()).stdout)
     (line,) = re.findall(r"^# +facechain (audit .+)$", text, re.MULTILINE)
     line = line.replace("HASH", image_hash).replace("http://127.0.0.1:7441", engine.api("validator1"))
-    return [*engine.outside, sys.executable, "-m", "facechain", *shlex.split(line), "--regenerate", "--json"]
+    return [*engine.outside, sys.executable, "-m", "facechain", *shlex.split(line), "--json"]
 
 
 def documented_words(start: str) -> list[str]:
@@ -155,8 +155,12 @@ def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
     variables |= {"FACECHAIN_DATA_DIR": str(work / "auditor"), "NO_PROXY": "*"}
     show = ("facechain", "checkpoint", "show")
     wait_for("the witness", lambda: not engine.inside("validator1", *show, check=False).returncode)
-    wait_for("the audit", lambda: not run(*command, check=False, cwd=work, env=variables).returncode)
-    answer = json.loads(run(*command, cwd=work, env=variables).stdout)
+    with suppress(RuntimeError):  # if it keeps failing, the next run shows its output
+        wait_for("the audit", lambda: not run(*command, check=False, cwd=work, env=variables).returncode)
+    (claim,) = json.loads(run(*command, cwd=work, env=variables).stdout)["claims"]
+    # The file was not uploaded, and the image's Pillow may encode the same pixels differently from ours.
+    command[command.index(image_hash)] = claim["story"]["pixel_hash"]
+    answer = json.loads(run(*command, "--regenerate", cwd=work, env=variables).stdout)
     result, is_regenerated = answer["result"], answer["regenerated"]
     require(result == "verified" and is_regenerated, f"the audit ended with {answer}")
     for name in NODES:

@@ -278,7 +278,8 @@ class Buildah:
     def _as_service(self, service: Mapping[str, Any]) -> list[str]:
         """Return the words that give a command the user, privileges and variables of a service."""
         user, group = service.get("user", self._image["User"]).split(":")
-        words = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups"]
+        # A change of user would clear the signal with which `unshare --kill-child` ends the service.
+        words = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", "--pdeathsig=keep"]
         if service.get("cap_drop") == ["ALL"]:
             words.append("--bounding-set=-all")
         if "no-new-privileges:true" in service.get("security_opt", ()):
