@@ -158,7 +158,7 @@ def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
     with suppress(RuntimeError):  # if it keeps failing, the next run shows its output
         wait_for("the audit", lambda: not run(*command, check=False, cwd=work, env=variables).returncode)
     (claim,) = json.loads(run(*command, cwd=work, env=variables).stdout)["claims"]
-    # The file was not uploaded, and the image's Pillow may encode the same pixels differently from ours.
+    # The file was not uploaded, and Pillow in the container may encode its pixels differently from ours.
     command[command.index(image_hash)] = claim["story"]["pixel_hash"]
     answer = json.loads(run(*command, "--regenerate", cwd=work, env=variables).stdout)
     result, is_regenerated = answer["result"], answer["regenerated"]

@@ -278,7 +278,7 @@ class Buildah:
     def _as_service(self, service: Mapping[str, Any]) -> list[str]:
         """Return the words that give a command the user, privileges and variables of a service."""
         user, group = service.get("user", self._image["User"]).split(":")
-        # A change of user would clear the signal with which `unshare --kill-child` ends the service.
+        # Changing the user would clear the parent-death signal, which `unshare --kill-child` needs.
         words = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", "--pdeathsig=keep"]
         if service.get("cap_drop") == ["ALL"]:
             words.append("--bounding-set=-all")

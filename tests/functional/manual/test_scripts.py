@@ -18,7 +18,7 @@ def is_missing(module, name):
     return False
 
 
-@pytest.mark.parametrize("pattern", ["bench/**/*.py", "*/check_*.py"])
+@pytest.mark.parametrize("pattern", ["bench/**/*.py", "*/check_*.py", "soak/*.py"])
 def test_scripts_import_only_names_that_exist(pattern):
     imports = [
         (script.name, node.module, alias.name)

@@ -111,7 +111,7 @@ def test_producer_mines_with_the_key_that_is_handed_to_it(compose: dict[str, Any
     assert compose["services"]["producer"]["image"] == "facechain:generator"
 
 
-def test_the_check_of_containers_finds_its_commands_in_the_manual():
+def test_container_check_finds_its_commands_in_the_manual():
     services = single_server_services()
     assert services["lab-init"]["command"][:2] == ["network", "init"]
     for verb in ("backup", "restore"):
