@@ -36,7 +36,7 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.media.dataset.file_list import FileList, encode_list
+from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
 from facechain.media.errors import FileRejected
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
@@ -344,6 +344,23 @@ def _read_answer(data: bytes) -> None:
     ANSWERS[number % len(ANSWERS)](read_answer("GET /", status, {}, data[1:]))
 
 
+def _read_file_list(data):
+    """Return the heading too, because a list without shards is valid in either format."""
+    return data.partition(b"\n")[0], list(FileList.of(data).lines())
+
+
+def _encode_file_list(value):
+    heading, files = value
+    return heading + b"\n" + encode_list(files).partition(b"\n")[2]
+
+
+def _file_list_seeds():
+    digest = "0f" * 32
+    shard = ListedFile.of_line("shard", digest, "10240", "a.tar")
+    image = ListedFile.of_line("image-in-shard", digest, "1", "a.tar/1.png")
+    return list_of({"Zo\xeb/1.png": b"1"}, {"a": b"", "a b/c.txt": b"2"}), encode_list([shard, image])
+
+
 def _answer_seeds() -> tuple[bytes, ...]:
     digest = "0f" * 32
     entry = {"from": 1, "until": None}
@@ -473,11 +490,11 @@ TARGETS: Final = (
     ),
     Target(
         name="file-list",
-        read=lambda data: list(FileList.of(data)),
+        read=_read_file_list,
         refusals=(FileRejected,),
-        seeds=lambda: (list_of({"Zo\xeb/1.png": b"1"}, {"a": b"", "a b/c.txt": b"2"}),),
+        seeds=_file_list_seeds,
         form=Form.TEXT,
-        encode=encode_list,
+        encode=_encode_file_list,
     ),
     Target(name="answer", read=_read_answer, refusals=(CommandError,), seeds=_answer_seeds, form=Form.JSON),
     Target(
