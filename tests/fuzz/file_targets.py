@@ -36,7 +36,7 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
+from facechain.media.dataset.file_list import FORMAT, FileList, ListedFile, encode_list
 from facechain.media.errors import FileRejected
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
@@ -351,7 +351,10 @@ def _read_file_list(data):
 
 def _encode_file_list(value):
     heading, files = value
-    return heading + b"\n" + encode_list(files).partition(b"\n")[2]
+    data = encode_list(files)
+    if heading != FORMAT.encode() and not any(file.is_shard for file in files):
+        return data.replace(FORMAT.encode(), heading, 1)
+    return data
 
 
 def _file_list_seeds():
