@@ -63,7 +63,7 @@ from support.chain import (
 )
 from support.light import active_blocks, prove_header, proven
 from support.links import governed_chain
-from support.registry import make_png, register
+from support.registry import register
 from support.reinstated import History
 from support.statements import grant, reinstate, revoke, rotation, sample_payloads, wanted_quorum, withdraw
 from support.strangers import forged_state, strangers_line
@@ -573,7 +573,8 @@ def links() -> Row:
     """Write down links from a genesis to its successors' successors, and a proof file under a link."""
     provenance = governed_chain()
     genesis = provenance.builder.genesis
-    files = [make_png(number) for number in range(3)]
+    # The files are stored, because versions of Pillow compress the same pixels differently.
+    files = [(Path(__file__).parent / f"links_images/{number}.png").read_bytes() for number in range(3)]
     registered = register(files)
     said = Retract(target=registered.batch.id, record=1, reason="test")
     registered.mine([registered.builder.statement(ADMIN, said)])
