@@ -12,6 +12,8 @@ their schema. The last line of stdout is JSON; exit code 0 means that everything
 from __future__ import annotations
 
 import argparse
+import base64
+import hashlib
 import json
 import os
 import re
@@ -37,7 +39,7 @@ NODES: Final = ("validator1", "validator2", "validator3", "producer")
 BUILDAH_NEEDS: Final = ("buildah", "debootstrap", "ip", "unshare", "nsenter", "pgrep")
 PATIENCE_SECONDS: Final = 300
 HAS_TORCH: Final = "from importlib.util import find_spec; print(find_spec('torch') is not None)"
-HASH_A_FACE: Final = "sha256sum /data/batches/batch-*/images/00000000.png"
+READ_A_FACE: Final = 'set -- /data/batches/batch-*/images/00000000.png; base64 "$1"'
 
 
 def say(text: str) -> None:
@@ -149,7 +151,9 @@ def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
     require(engine.inside("producer", "python3", "-c", HAS_TORCH).stdout.strip() == "False", "it has PyTorch")
     wait_for("two batches of faces", lambda: "batch-000002: 24 images" in engine.log("faces"))
     say(f"the producer's log:\n{engine.log('faces')}")
-    image_hash = engine.inside("faces", "sh", "-c", HASH_A_FACE).stdout.split()[0]
+    face = work / "face.png"
+    face.write_bytes(base64.b64decode(engine.inside("faces", "sh", "-c", READ_A_FACE).stdout))
+    image_hash = hashlib.sha256(face.read_bytes()).hexdigest()
     command = documented_audit(engine, image_hash, work)
     variables = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
     variables |= {"FACECHAIN_DATA_DIR": str(work / "auditor"), "NO_PROXY": "*"}
@@ -157,9 +161,10 @@ def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
     wait_for("the witness", lambda: not engine.inside("validator1", *show, check=False).returncode)
     with suppress(RuntimeError):  # if it keeps failing, the next run shows its output
         wait_for("the audit", lambda: not run(*command, check=False, cwd=work, env=variables).returncode)
-    (claim,) = json.loads(run(*command, cwd=work, env=variables).stdout)["claims"]
-    # The file was not uploaded, and Pillow in the container may encode its pixels differently from ours.
-    command[command.index(image_hash)] = claim["story"]["pixel_hash"]
+    by_hash = json.loads(run(*command, cwd=work, env=variables).stdout)
+    require(by_hash["result"] == "verified", f"the audit of the hash ended with {by_hash}")
+    # The proof needs the file: no node has it, and Pillow in the container may encode it differently from ours.
+    command[command.index(image_hash)] = str(face)
     answer = json.loads(run(*command, "--regenerate", cwd=work, env=variables).stdout)
     result, is_regenerated = answer["result"], answer["regenerated"]
     require(result == "verified" and is_regenerated, f"the audit ended with {answer}")
