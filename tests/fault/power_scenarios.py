@@ -12,6 +12,7 @@ from facechain.node.settings.genesis_file import read_genesis
 from fault.power_site import FEW, INIT, LABELLED, MANY, ON_NODE, PRODUCE, SECONDS, START, Site
 from support.deadline import wait_until
 from support.folder_trees import read_tree
+from support.live_folders import paths_in
 
 GENERATOR: Final = "--generator small.onnx --micro-batch 4"
 NEW_SERVER: Final = "--data-dir ../node/new"
@@ -94,7 +95,7 @@ def check_published(site: Site) -> None:
 def check_erased(site: Site) -> None:
     erased = {digest.hex() for digest in site.files("work/earlier/images").values()}
     wait_until(
-        lambda: erased.isdisjoint(path.name for path in site.root.glob("node/data/objects/*/*")),
+        lambda: erased.isdisjoint(path.name for path in paths_in(site.root, "node/data/objects/*/*")),
         seconds=SECONDS,
         what="the node deletes the erased files",
     )

@@ -32,6 +32,7 @@ from fault.power_disks import Disk, system
 from fault.power_processes import Command
 from support.deadline import wait_until
 from support.folder_trees import write_tree
+from support.live_folders import paths_in
 from support.onnx_generators import write_portraits
 from support.submitting import images
 
@@ -172,7 +173,9 @@ class Site:
 
     def files(self, *folders: str) -> dict[str, bytes]:
         """Return the hash of each file in these folders, apart from locks and temporary files."""
-        paths = (path for folder in folders for path in (self.root / folder).rglob("*") if path.is_file())
+        paths = (
+            path for folder in folders for path in paths_in(self.root / folder, "**/*") if path.is_file()
+        )
         names = (
             str(path.relative_to(self.root)) for path in paths if "lock" not in path.name.lower().split(".")
         )

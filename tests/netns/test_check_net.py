@@ -19,6 +19,7 @@ from netns.perturbations import ACTIONS, OLD_VERSION
 from netns.releases import NEWEST
 from netns.shifted_clock import ShiftedClock, write_offset
 from support.deadline import wait_until
+from support.live_folders import command_lines
 
 SCRIPT = Path(__file__).with_name("check_net.py")
 RUN_SECONDS = 280
@@ -37,15 +38,9 @@ def start(*arguments: str, **environment: str) -> subprocess.Popen[str]:
 
 def processes_of(folder: Path) -> list[int]:
     """Return the ids of all processes that name the folder on their command line."""
-    found = []
-    for file in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            words = file.read_bytes()
-        except OSError:
-            continue
-        if os.fsencode(folder) in words and b"node\0start" in words:
-            found.append(int(file.parent.name))
-    return found
+    return [
+        pid for pid, line in command_lines().items() if os.fsencode(folder) in line and b"node\0start" in line
+    ]
 
 
 @pytest.mark.netns

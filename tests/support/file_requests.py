@@ -17,6 +17,7 @@ from facechain.node.wire.length_prefixed_files import join_objects
 from .chain import STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from .folder_trees import list_of
 from .live import TOKEN
+from .live_folders import paths_in
 from .pictures import picture_batch
 
 
@@ -80,7 +81,7 @@ async def shows(node, picture):
 
 def on_disk(folder, picture):
     """Tell whether a data directory has a file, or its reference."""
-    return any(folder.rglob(picture.file_hash.hex()))
+    return bool(paths_in(folder, f"**/{picture.file_hash.hex()}"))
 
 
 async def register(node, authors, key, pictures, *attachments, suffix="html", file_list=None, **header):

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import random
-from contextlib import suppress
 
 import pytest
 
@@ -19,6 +18,7 @@ from facechain.node.wire.messages import GetSetFiles, SetFiles
 from .chain import SUBMITTER
 from .file_requests import Authors, ask, offer, put, register
 from .live import live_node
+from .live_folders import contents_in, paths_in
 from .peer import receive
 from .pictures import make_picture
 
@@ -78,11 +78,14 @@ def folder_of(node):
 
 def kept(node):
     """Return the uploads on a node's disk, by their paths."""
-    root, found = folder_of(node), {}
-    for file in (*root.glob("??/*"), *root.glob("labels/*/*")):
-        with suppress(FileNotFoundError):  # the node is running
-            found[file.relative_to(root)] = file.read_bytes()
-    return found
+    root = folder_of(node)
+    files = contents_in(root, "??/*") | contents_in(root, "labels/*/*")
+    return {path.relative_to(root): data for path, data in files.items()}
+
+
+def copies_on(node, digest):
+    """Return the paths of all files with this hash on a node's disk."""
+    return paths_in(folder_of(node), f"**/{digest.hex()}")
 
 
 async def counted(node, whole, *others):

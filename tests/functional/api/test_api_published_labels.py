@@ -21,6 +21,7 @@ from support.api import TOKEN, serve
 from support.chain import STRANGER, SUBMITTER
 from support.file_requests import Authors, ask, offer, shows
 from support.live import live_node
+from support.live_folders import contents_in
 from support.pictures import make_picture, picture_batch
 
 PICTURES = [make_picture(number) for number in range(3)]
@@ -46,7 +47,7 @@ async def labels(node, batch, data=None):
 
 
 def stored(folder):
-    return [path.read_bytes() for path in folder.glob("objects/labels/*/*")]
+    return list(contents_in(folder, "objects/labels/*/*").values())
 
 
 async def test_only_the_recorded_file_is_accepted_until_the_batch_is_withdrawn(tmp_path):

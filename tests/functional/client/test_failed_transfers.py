@@ -22,6 +22,7 @@ from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
+from support.live_folders import contents_in
 from support.nginx import needs_nginx, write_certificate
 from support.relay import relay
 from support.submitting import submit
@@ -45,7 +46,7 @@ def pauses(monkeypatch, tmp_path):
 
 
 def stored():
-    return {path.read_bytes() for path in Path("objects").rglob("[0-9a-f]" * 64) if path.is_file()}
+    return set(contents_in("objects", "**/" + "[0-9a-f]" * 64).values())
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from facechain.node.wire import stall_limit
 from support.api import serve
 from support.commands import output
 from support.deadline import eventually
+from support.live_folders import contents_in
 from support.noise import contents, noise
 from support.slow_line import SlowLine
 from support.submitting import submit
@@ -64,7 +65,7 @@ def die_after(monkeypatch, line, method, calls):
 
 
 def pieces():
-    return [path.stat().st_size for path in Path("objects").rglob("*.part")]
+    return [len(data) for data in contents_in("objects", "**/*.part").values()]
 
 
 @pytest.mark.parametrize("count,side", [(1, 800), (100, 80)])

@@ -32,6 +32,7 @@ from facechain.media.dataset.published_model import PublishedModel
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.folder_trees import download_zip
+from support.live_folders import paths_in
 from support.onnx_generators import write_generator
 from support.portrait_batches import checkpoint, put
 
@@ -77,7 +78,7 @@ def page(link):
 
 
 def stored():
-    return sorted(Path("objects/labels").glob("*/*"))
+    return paths_in("objects/labels", "*/*")
 
 
 def write_photographs(folder, numbers):

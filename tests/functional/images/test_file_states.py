@@ -2,9 +2,7 @@
 
 import asyncio
 import json
-import os
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -24,6 +22,7 @@ from support import mirrors
 from support.chain import STRANGER, SUBMITTER
 from support.file_requests import ask, offer, path, put
 from support.folder_trees import list_of
+from support.live_folders import paths_in
 from support.mirrors import PICTURES, TABLE, counted, findings, folder_of, publish, read
 from support.peer import peer_of
 from support.pictures import make_picture
@@ -111,10 +110,7 @@ class Cell:
         return self.authors.builder.statement(self.key, Retract(target=target, record=record, reason=""))
 
     def copies(self, root):
-        name = (
-            self.digest.hex()
-        )  # unlike `rglob`, `walk` passes over a folder that the node deletes meanwhile
-        return [Path(folder, name) for folder, _, names in os.walk(root / "objects") if name in names]
+        return paths_in(root, f"objects/**/{self.digest.hex()}")
 
     def state_on(self, node):
         contents = node.node.hub.images.mirror.contents
@@ -234,6 +230,6 @@ async def test_verify_reports_the_lost_attachments_that_a_registration_does_not_
             ),
         )
     names = {sha256(TABLE).hex(), mask.file_hash.hex()}
-    for file in [file for file in folder_of(node).rglob("*") if file.name in names]:
+    for file in [file for file in paths_in(folder_of(node), "**/*") if file.name in names]:
         file.unlink()
     assert sorted(name[-64:] for name in missing_uploads(node.node.config.layout, ())) == sorted(names)

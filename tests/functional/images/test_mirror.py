@@ -34,10 +34,12 @@ from facechain.node.wire.messages import IMAGES, GetSetFiles, SetFiles
 from support import mirrors
 from support.chain import ADMIN, STRANGER, SUBMITTER, keys
 from support.file_requests import ask, offer, on_disk, path, put, register
+from support.live_folders import contents_in, paths_in
 from support.mirrors import (
     LARGE,
     PICTURES,
     TABLE,
+    copies_on,
     counted,
     findings,
     folder_of,
@@ -71,8 +73,8 @@ async def test_mirror_keeps_everything_and_an_empty_lab_gets_it_back(lab, author
         second = await publish(lab, authors, PICTURES[1:3], LARGE)
         await counted(library, 2)
         assert kept(library) == kept(lab)
-        assert {file.stat().st_nlink for file in folder_of(library).rglob(sha256(LARGE).hex())} == {2}
-        assert not any((folder_of(library) / "fetched").rglob("*"))
+        assert {file.stat().st_nlink for file in copies_on(library, sha256(LARGE))} == {2}
+        assert not paths_in(folder_of(library), "fetched/*")
         await counted(plain, 0, (first, "not-mirrored"), (second, "not-mirrored"))
         assert kept(plain) == {}
         assert "facechain_data_sets_whole 2.0" in (await ask(library, "/metrics"))[1].decode()
@@ -180,7 +182,7 @@ async def test_mirror_fetches_nothing_hidden_and_catches_up_with_erasures(lab, a
     erased = {PICTURES[0].data, b"private", mask.data, b"hidden"}
     async with start(lab) as library:
         await library.until(lambda: library.height == lab.height and not on_disk(folder_of(library), mask))
-        await library.until(lambda: not any(folder_of(library).rglob(sha256(b"private").hex())))
+        await library.until(lambda: not copies_on(library, sha256(b"private")))
         await counted(library, 1, (first, "hidden"))
         assert erased.isdisjoint(kept(library).values())
         assert TABLE in kept(library).values()
@@ -285,7 +287,7 @@ async def test_ordinary_node_finds_flipped_bits_at_its_start_and_repairs_only_it
 
 async def test_damaged_large_file_is_not_passed_on_whole(lab, authors, start):
     batch = await publish(lab, authors, PICTURES[:1], LARGE)
-    flip(next(folder_of(lab).rglob(sha256(LARGE).hex())))
+    flip(copies_on(lab, sha256(LARGE))[0])
     async with start(lab) as library:
         await counted(library, 0, (batch, "unavailable"))
         await counted(lab, 0, (batch, "lost"))
@@ -298,7 +300,7 @@ async def test_full_mirror_still_repairs_an_attachment(lab, authors, start):
     await publish(lab, authors, PICTURES[:1], LARGE)
     async with start(lab) as library:
         await counted(library, 1)
-    flip(next(folder_of(library).rglob(sha256(LARGE).hex())))
+    flip(copies_on(library, sha256(LARGE))[0])
     async with start(lab, uploaded_images_mib=1) as library:
         await library.node.hub.images.upkeep.rehash()
         await library.until(lambda: kept(library) == kept(lab))
@@ -327,7 +329,7 @@ async def test_download_continues_after_a_restart_and_only_a_sole_sender_is_blam
             await serve(quitter, forged, pieces=2)
             await receive(quitter, GetSetFiles)
         await library.until(
-            lambda: [file.stat().st_size for file in folder_of(library).rglob("*.part")] == [2 * CHUNK]
+            lambda: [*map(len, contents_in(folder_of(library), "**/*.part").values())] == [2 * CHUNK]
         )
     async with start() as library, peer_of(library, authors.genesis, "honest") as honest:
         assert (await serve(honest, LARGE))[0] == 2 * CHUNK
@@ -602,7 +604,7 @@ async def test_no_upload_is_advised_for_a_kept_back_batch_that_has_no_file_list(
     plain = authors.batch(SUBMITTER, PICTURES[:3])  # its last image was never uploaded
     await authors.mine(lab, plain)
     await counted(lab, 1, (plain, "not-uploaded"))
-    next(folder_of(lab).rglob(PICTURES[0].file_hash.hex())).unlink()
+    copies_on(lab, PICTURES[0].file_hash)[0].unlink()
     await lab.node.hub.images.upkeep.survey()
     await counted(lab, 0, (public, "lost"), (plain, "lost"))
     warnings = [item for item in await findings(lab) if item.name == "data sets"]

@@ -3,7 +3,7 @@
 import asyncio
 import random
 import shutil
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,6 +26,7 @@ from facechain.node.wire.messages import GetFiles
 from facechain.node.wire.reply_packing import cut_files
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import TOKEN, live_node
+from support.live_folders import contents_in, paths_in
 from support.peer import peer_of, receive
 from support.pictures import make_picture, picture_batch
 
@@ -72,7 +73,7 @@ async def erase(node, builder, batch, record):
 
 
 def copies(folder: Path, image):
-    return list(folder.rglob(f"{image.file_hash.hex()}*"))
+    return paths_in(folder, f"**/{image.file_hash.hex()}*")
 
 
 def damage(folder, image):
@@ -293,11 +294,7 @@ class Network:
 
     def holds(self, image):
         """Return whether any disk has a good copy."""
-        for path in copies(self.root, image):
-            with suppress(FileNotFoundError):
-                if path.read_bytes() == image.data:
-                    return True
-        return False
+        return image.data in contents_in(self.root, f"**/{image.file_hash.hex()}*").values()
 
     async def check(self, node):
         lost = 0

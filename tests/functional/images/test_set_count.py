@@ -13,7 +13,7 @@ from facechain.node.image_store.storage.operator_hidden import hide
 from support import mirrors
 from support.chain import SUBMITTER
 from support.file_requests import ask, offer, on_disk, shows
-from support.mirrors import PICTURES, TABLE, counted, findings, folder_of, publish
+from support.mirrors import PICTURES, TABLE, copies_on, counted, findings, folder_of, publish
 from support.pictures import make_picture
 
 authors, lab, short_pauses, start = mirrors.authors, mirrors.lab, mirrors.short_pauses, mirrors.start
@@ -107,7 +107,7 @@ async def test_a_whole_set_is_counted_again_after(lab, authors, monkeypatch, cha
         others = [(batch, "hidden")]
     else:
         digest = PICTURES[0].file_hash if change == "image lost" else sha256(TABLE)
-        next(folder_of(lab).rglob(digest.hex())).unlink()
+        copies_on(lab, digest)[0].unlink()
         await lab.node.hub.images.upkeep.survey()
         others = [(batch, "lost")]
     await counted(lab, 0, *others)
@@ -146,7 +146,7 @@ async def test_a_set_is_counted_again_when_a_cached_file_is_damaged(authors, sta
         assert cache.keep({PICTURES[0].file_hash: PICTURES[0].data}, 1)
         await authors.mine(node, batch)
         await counted(node, 1)
-        next(folder_of(node).rglob(PICTURES[0].file_hash.hex())).write_bytes(b"damaged")
+        copies_on(node, PICTURES[0].file_hash)[0].write_bytes(b"damaged")
         assert cache.get(PICTURES[0].file_hash) is None
         await counted(node, 0, (batch, "not-mirrored"))
 

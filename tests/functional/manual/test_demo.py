@@ -14,6 +14,7 @@ from PIL import Image
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from support.deadline import wait_until
+from support.live_folders import command_lines
 
 DEADLINE_SECONDS = 400.0
 """Only keeps a demo that hangs from hanging the tests; how long it takes is measured elsewhere."""
@@ -36,15 +37,9 @@ def environment(scratch: Path) -> Mapping[str, str]:
 
 def processes_of(folder: Path) -> list[int]:
     """Return the ids of processes with a path below the folder on their command line."""
-    found = []
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            words = path.read_bytes().split(b"\0")
-        except OSError:
-            continue
-        if any(word.startswith(os.fsencode(folder) + b"/") for word in words):
-            found.append(int(path.parent.name))
-    return found
+    return [
+        pid for pid, line in command_lines().items() if b"\0" + os.fsencode(folder) + b"/" in b"\0" + line
+    ]
 
 
 @pytest.fixture(scope="module")

@@ -32,6 +32,7 @@ from support.api import Served, bearer, serve
 from support.chain import STRANGER, SUBMITTER, make_genesis
 from support.commands import Capture, failure, output
 from support.deadline import wait_until
+from support.live_folders import paths_in
 from support.lone_node import LoneNode
 from support.marking import chain
 from support.node_processes import WarmNodeProcess, run_command
@@ -194,7 +195,7 @@ def test_returned_images_are_registered_once_and_without_a_request_after_the_nod
         served = f"{node.api}/v1/objects/{hashlib.sha256(later[1]).hexdigest()}"
         wait_until(lambda: ask(served)[1] == later[1], seconds=120, what="the published file is served")
         wait_until(
-            lambda: any((folder / "references").rglob(f"{headers['Facechain-File-Hash']}*")),
+            lambda: paths_in(folder, f"references/**/{headers['Facechain-File-Hash']}*"),
             seconds=120,
             what="the node keeps the reference",
         )

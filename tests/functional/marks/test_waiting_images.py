@@ -19,6 +19,7 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import failure, output
+from support.live_folders import paths_in
 from support.marking import signer_files
 from support.pictures import make_picture
 from support.portrait import make_portrait, picture_of
@@ -57,7 +58,7 @@ def file_state(node, image):
 
 
 def is_stored(node, image):
-    return any(node.config.objects.rglob(image.file_hash.hex()))
+    return bool(paths_in(node.config.objects, f"**/{image.file_hash.hex()}"))
 
 
 def test_marked_images_are_listed_and_resumed(image_node, connect, silent, capsys, data_dir):

@@ -18,6 +18,7 @@ from facechain.node.image_store.storage.operator_hidden import hide, hide_statem
 from support.commands import failure, joined, output
 from support.deadline import wait_until
 from support.folder_trees import image, read_tree, write_tree
+from support.live_folders import paths_in
 from support.node_processes import WarmNodeProcess, run_command
 from support.warm_start import warm_facechain
 
@@ -93,7 +94,7 @@ def original(tmp_path_factory):
         command("erase", links[1], "--key", "publisher", *there)
         gone = {sha256(content).hex() for content in ERASED.values()}
         wait_until(
-            lambda: gone.isdisjoint(path.name for path in list(data.glob("objects/**/*"))),
+            lambda: gone.isdisjoint(path.name for path in paths_in(data, "objects/**/*")),
             seconds=20,
             what="the erased files are deleted",
         )

@@ -5,6 +5,7 @@ import signal
 import socket
 from pathlib import Path
 
+import psutil
 import pytest
 
 from facechain.cli.testnet.create import PRODUCER, create_testnet
@@ -62,7 +63,7 @@ def test_a_killed_miner_keeps_its_chain_and_goes_on(network: NetworkRecord) -> N
         assert miner.end(signal.SIGKILL) == -signal.SIGKILL
         assert miner.run_file.exists()
     wait_until(
-        lambda: not any(Path(f"/proc/{pid}/cmdline").exists() for pid in workers),
+        lambda: not any(map(psutil.pid_exists, workers)),
         seconds=10,
         what="the mining processes end with their node",
     )

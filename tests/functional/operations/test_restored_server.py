@@ -25,6 +25,7 @@ from support.chain import ADMIN, PRODUCER, make_genesis
 from support.commands import failure, output
 from support.lab import GENESIS, Lab, follow
 from support.live import TOKEN, live_node
+from support.live_folders import paths_in
 from support.submitting import images
 
 
@@ -205,7 +206,7 @@ async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, 
             await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
             final = server.node.chain.checkpoint_height
             await second.until(lambda: second.node.chain.checkpoint_height >= final)
-            await second.until(lambda: any(Path("second/objects").rglob(digest.hex())))
+            await second.until(lambda: paths_in("second/objects", f"**/{digest.hex()}"))
         last = second.node.chain.tree.active[final]
         if case == "abandoned":
             shutil.rmtree(lab.layout.store)
@@ -225,6 +226,6 @@ async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, 
                 monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
             height = server.height
             await second.until(lambda: second.node.chain.checkpoint_height > height)
-            await server.until(lambda: any(lab.layout.objects.rglob(digest.hex())))
+            await server.until(lambda: paths_in(lab.layout.objects, f"**/{digest.hex()}"))
             assert server.node.chain.tree.active[final].hash == last.hash
             assert len(second.node.chain.tree.chain_tips()) == 1

@@ -18,6 +18,7 @@ from facechain.cli.errors import RefusedError
 from facechain.cli.testnet.control_nodes import TrialNetwork, have_one_tip
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from support.deadline import wait_until
+from support.live_folders import command_lines
 from support.node_processes import error_line, run_command
 from support.submitting import images
 
@@ -41,18 +42,7 @@ def run_testnet(*arguments: str, root: Path) -> subprocess.CompletedProcess[str]
 
 def processes_of(root: Path) -> list[int]:
     """Return the ids of all processes that name the folder on their command line."""
-    return [
-        int(path.parent.name)
-        for path in Path("/proc").glob("[0-9]*/cmdline")
-        if int(path.parent.name) != os.getpid() and os.fsencode(root) in _read(path)
-    ]
-
-
-def _read(path: Path) -> bytes:
-    try:
-        return path.read_bytes()
-    except OSError:
-        return b""
+    return [pid for pid, line in command_lines().items() if pid != os.getpid() and os.fsencode(root) in line]
 
 
 def test_up_status_down(root: Path) -> None:

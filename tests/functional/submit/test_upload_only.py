@@ -14,6 +14,7 @@ from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.folder_trees import download_zip, image, read_tree, write_tree, zipped
+from support.live_folders import contents_in
 from support.onnx_generators import write_generator
 
 FACES = {"ann/1.jpg": image(1, kind="JPEG"), "ann/2.png": image(2), "bob/1.png": image(3, side=40)}
@@ -52,8 +53,7 @@ def publish(capsys, files=SET, *options, folder="ours"):
 
 
 def stored():
-    found = [*Path("objects").glob("??/*"), *Path("objects").glob("labels/*/*")]
-    return {path: path.read_bytes() for path in found}
+    return contents_in("objects", "??/*") | contents_in("objects", "labels/*/*")
 
 
 def lose_files():

@@ -12,6 +12,7 @@ from histories.steps.table import step
 from histories.world.commands import advised
 from histories.world.data_sets import UPLOADED, hashes_of
 from histories.world.network import KEYS
+from support.live_folders import contents_in
 
 
 def follow(world, at, line):
@@ -27,7 +28,7 @@ def follow(world, at, line):
 
 def _check_former_store(world, at, before, content):
     if not world.chain(at).extends(before):
-        kept = [path.read_bytes() for path in at.folder.rglob("data.mdb")]
+        kept = contents_in(at.folder, "**/data.mdb").values()
         world.check("repair-loses-nothing", content in kept, "blocks were dropped, and their store is gone")
 
 

@@ -26,6 +26,7 @@ from histories.world.clocks import NodeLoop, node_on
 from histories.world.hidden import Hidden
 from support.chain import solve
 from support.live import live_node
+from support.live_folders import paths_in
 
 PATIENCE_SECONDS = 60
 PAUSES = {
@@ -131,7 +132,7 @@ class Server:
     @property
     def uploads(self):
         """The stored images, lists and attachments."""
-        return [path for path in self.layout.objects.rglob("?" * 64) if path.is_file()]
+        return [path for path in paths_in(self.layout.objects, "**/" + "?" * 64) if path.is_file()]
 
     @property
     def images_on_disk(self):
