@@ -18,6 +18,7 @@ from facechain.node.settings.value_types import Endpoint
 
 from .chain import seed
 from .deadline import eventually
+from .worker_threads import WorkerThreads
 
 TOKEN = "t" * 64
 ADMIN_TOKEN = "a" * 64
@@ -75,7 +76,8 @@ async def live_node(
     with Node.open(config, genesis, keys, versions=versions) as node:
         stop = asyncio.Event()
         started: asyncio.Future[ListenAddresses] = asyncio.get_running_loop().create_future()
-        running = asyncio.create_task(node.run(stop, started))
+        threads = WorkerThreads()
+        running = asyncio.create_task(node.run(stop, started), context=threads.context)
         await asyncio.wait((running, started), return_when=asyncio.FIRST_COMPLETED)
         if running.done():
             await running
@@ -83,4 +85,7 @@ async def live_node(
             yield LiveNode(node, started.result(), running)
         finally:
             stop.set()
-            await running
+            try:
+                await running
+            finally:
+                await threads.finish()
