@@ -1,7 +1,10 @@
 """`doctor`, the alert's metric and `--wait final` agree on what is overdue, and name the true cause."""
 
+import asyncio
 import re
 from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
@@ -129,8 +132,19 @@ def test_a_server_whose_peers_are_gone_is_told_so(net, monkeypatch):
 
 
 def test_wait_final_says_once_that_nobody_votes_and_goes_on(net, tmp_path, monkeypatch):
-    monkeypatch.setattr(finality, "POLL_SECONDS", 0.05)
+    pauses = count(1)
+
+    async def vote_in_the_third_pause(_seconds):
+        if next(pauses) == 3:
+            await asyncio.to_thread(net.checkpoint)
+
+    monkeypatch.setattr(
+        finality,
+        "asyncio",
+        SimpleNamespace(get_running_loop=asyncio.get_running_loop, sleep=vote_in_the_third_pause),
+    )
     images(tmp_path / "faces", 1)
     net.node.node.blocks_after_submit = OVERDUE_BLOCKS + 1
-    code, text = net.run("submit --batch faces --key lab --wait final --timeout 1")
-    assert (code, text.count("no witness is voting")) == (2, 1), text
+    code, text = net.run("submit --batch faces --key lab --wait final")
+    assert code == 0, text
+    assert text.count("no witness is voting") == 1, text
