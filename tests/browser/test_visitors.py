@@ -77,7 +77,8 @@ async def test_many_tabs_load_and_a_hidden_one_catches_up(browser):
         block = await served.node.seal()
         await page.clock.run_for(60_000)
         await context.pages[0].wait_for_selector(f'[data-live="{block.hash.hex()}"]')
-        assert requests == []
+        # Chromium asks for the page's icon at a time of its own choosing.
+        assert [request.url for request in requests if "/static/favicon" not in request.url] == []
         await page.evaluate(SET_HIDDEN, arg=False)
         await page.wait_for_selector(f'[data-live="{block.hash.hex()}"]')
 

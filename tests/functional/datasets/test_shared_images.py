@@ -90,7 +90,7 @@ async def test_images_reach_nodes_that_are_not_connected_to_who_has_them(tmp_pat
             "bytes": sum(len(item.data) for item in pictures),
         }
         assert not holds(second, secret)
-        assert poor.height == 1
+        await poor.until(lambda: poor.height == 1)
         assert not any(holds(poor, picture) for picture in pictures)
 
         lost = pictures[0]
