@@ -78,10 +78,10 @@ async def live_node(
         started: asyncio.Future[ListenAddresses] = asyncio.get_running_loop().create_future()
         threads = WorkerThreads()
         running = asyncio.create_task(node.run(stop, started), context=threads.context)
-        await asyncio.wait((running, started), return_when=asyncio.FIRST_COMPLETED)
-        if running.done():
-            await running
         try:
+            await asyncio.wait((running, started), return_when=asyncio.FIRST_COMPLETED)
+            if running.done():
+                await running
             yield LiveNode(node, started.result(), running)
         finally:
             stop.set()

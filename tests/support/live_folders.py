@@ -1,4 +1,4 @@
-"""Looking into folders that a running node or command changes at the same time.
+"""Lists and reads folders while a node or a command is changing them.
 
 On Python 3.11, `Path.glob` and `Path.rglob` fail if a subfolder is deleted between being listed and being
 opened. A node deletes a batch's folder together with its last attachment, which is often the very moment

@@ -23,6 +23,7 @@ from pathlib import Path
 
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from support.deadline import wait_until
+from support.live_folders import paths_in
 from support.warm_start import warm_facechain
 
 ROOT = Path(__file__).parents[2]
@@ -141,7 +142,9 @@ class Terminal:
 
     def warnings(self, home: Path) -> dict[str, dict[str, str]]:
         """Return the warnings of `doctor` for every data directory below `home` that has any. Backups are left out."""
-        folders = {path.parent for mark in ("keys", "audits", "fetched") for path in home.rglob(mark)}
+        folders = {
+            path.parent for mark in ("keys", "audits", "fetched") for path in paths_in(home, f"**/{mark}")
+        }
         folders = {folder for folder in folders if folder.name != "objects"}
         found = {
             str(folder.relative_to(home)): self.doctor(folder)

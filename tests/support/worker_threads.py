@@ -1,4 +1,4 @@
-"""Waiting for the work that a node in this process has left in the event loop's threads.
+"""Waits for the worker threads that a node in this process leaves running.
 
 Cancelling a task does not stop the function that it passed to `asyncio.to_thread`. A real node has a loop of
 its own, and `asyncio.run` waits for such functions before the store is closed. The nodes of a test share one
@@ -26,7 +26,10 @@ class _RecordingExecutor(ThreadPoolExecutor):
 
 
 class WorkerThreads:
-    """Tracks the calls that tasks started with `context` make in the running loop's default executor."""
+    """Tracks the calls that tasks started with `context` make in the running loop's default executor.
+
+    The first instance replaces that executor, so the loop no longer waits for calls made before then.
+    """
 
     def __init__(self):
         if (loop := asyncio.get_running_loop()) not in _PREPARED_LOOPS:

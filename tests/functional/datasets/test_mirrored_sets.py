@@ -12,6 +12,7 @@ from facechain.node.wire.limits import MAX_FILE_BYTES
 from support.commands import output
 from support.deadline import wait_until
 from support.folder_trees import image, read_tree, write_tree
+from support.live_folders import contents_in
 from support.node_processes import WarmNodeProcess
 from support.onnx_generators import write_generator
 from support.pictures import noise_picture
@@ -30,9 +31,9 @@ INIT = (
 
 
 def uploads(node):
-    return {
-        name: data for name, data in read_tree(node.data_dir / "objects").items() if "fetched" not in name
-    }
+    root = node.data_dir / "objects"
+    files = {path.relative_to(root): data for path, data in contents_in(root, "**/*").items()}
+    return {path: data for path, data in files.items() if "fetched" not in path.parts}
 
 
 def wait_until_whole(node, count):

@@ -135,7 +135,9 @@ def test_wait_final_says_once_that_nobody_votes_and_goes_on(net, tmp_path, monke
     pauses = count(1)
 
     async def vote_in_the_third_pause(_seconds):
-        if next(pauses) == 3:
+        pause = next(pauses)
+        assert pause <= 3, "the vote did not end the wait"
+        if pause == 3:
             await asyncio.to_thread(net.checkpoint)
 
     monkeypatch.setattr(
