@@ -81,6 +81,7 @@ async def test_images_reach_nodes_that_are_not_connected_to_who_has_them(tmp_pat
         await first.node.submit_block(builder.mine(told))
         await upload(first, *pictures)
         first.node.peering.images.uploaded.write(secret.file_hash, secret.data)
+        await poor.until(lambda: poor.height == 1)
         await third.until(lambda: holds(third, *pictures))
         for picture in pictures:
             assert await served(third, picture) == picture.data
@@ -90,7 +91,7 @@ async def test_images_reach_nodes_that_are_not_connected_to_who_has_them(tmp_pat
             "bytes": sum(len(item.data) for item in pictures),
         }
         assert not holds(second, secret)
-        await poor.until(lambda: poor.height == 1)
+        assert poor.height == 1
         assert not any(holds(poor, picture) for picture in pictures)
 
         lost = pictures[0]
