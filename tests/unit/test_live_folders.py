@@ -1,4 +1,4 @@
-"""The tests can look into a folder while a node deletes parts of it."""
+"""The tests can list a folder while a node deletes parts of it."""
 
 import os
 import shutil

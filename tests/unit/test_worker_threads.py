@@ -42,7 +42,8 @@ async def test_live_node_waits_for_its_abandoned_call(tmp_path, monkeypatch):
     async def run_and_abandon(*arguments):
         await run(*arguments)
         await call.start()
-        asyncio.get_running_loop().call_later(0.01, call.may_end.set)  # only if the loop goes on running
+        # A `live_node` that does not wait returns before the loop gets to this callback.
+        asyncio.get_running_loop().call_later(0.01, call.may_end.set)
 
     monkeypatch.setattr(Node, "run", run_and_abandon)
     async with live_node(tmp_path, make_genesis()):

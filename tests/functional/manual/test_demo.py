@@ -37,8 +37,11 @@ def environment(scratch: Path) -> Mapping[str, str]:
 
 def processes_of(folder: Path) -> list[int]:
     """Return the ids of processes with a path below the folder on their command line."""
+    prefix = os.fsencode(folder) + b"/"
     return [
-        pid for pid, line in command_lines().items() if b"\0" + os.fsencode(folder) + b"/" in b"\0" + line
+        pid
+        for pid, line in command_lines().items()
+        if any(word.startswith(prefix) for word in line.split(b"\0"))
     ]
 
 
