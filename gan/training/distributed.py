@@ -13,6 +13,7 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from importlib import import_module
 
 import torch
 from torch import Tensor
@@ -125,6 +126,9 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     if size == 1:
         yield ALONE
         return
+    # The default arguments in this package keep whichever group exists when it is imported, and the first optimiser
+    # imports it. A group that is kept keeps its threads, which can then abort the process while Python exits.
+    import_module("torch.distributed.nn")
     if cuda and torch.cuda.is_available():
         dist.init_process_group("nccl", device_id=select_gpu(local))
     else:

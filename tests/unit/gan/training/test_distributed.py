@@ -25,10 +25,33 @@ from support.warm_start import warm_facechain, warm_python
 DEADLINE_SECONDS = 280
 UNDECIDED = "discriminator.score.bias"
 """RpGAN sees differences of scores only: this gradient is rounding noise, which Adam scales up."""
+WATCH_THE_GROUP = """
+import sys
+import weakref
+
+from torch import distributed
+
+from facechain.cli.main import run
+
+groups = []
+join = distributed.init_process_group
 
 
-def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
-    arguments = ["--standalone", "--nproc-per-node", "2", "-m", "facechain.cli", *words]
+def join_and_watch(*arguments, **options):
+    join(*arguments, **options)
+    groups.append(weakref.ref(distributed.group.WORLD))
+
+
+distributed.init_process_group = join_and_watch
+code = run(sys.argv[1:])
+(group,) = groups
+sys.exit("something still refers to the process group" if group() is not None else code)
+"""
+"""Runs a command, and fails if its process group outlives it."""
+
+
+def launch(*words: str, program=("-m", "facechain.cli")) -> subprocess.CompletedProcess[bytes]:
+    arguments = ["--standalone", "--nproc-per-node", "2", *program, *words]
     finished = subprocess.run(
         warm_python(f"from torch.distributed.run import main; main({arguments!r})"),
         env=os.environ | {"OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": ""},
@@ -117,6 +140,19 @@ def test_two_processes_match_the_moments_that_one_matches(tmp_path: Path) -> Non
     torch.testing.assert_close(one["generated_persons"], two["generated_persons"], rtol=1e-3, atol=1e-3)
     alone, shared = (state["g_adam"]["state"][0]["exp_avg"] for state in (one, two))
     assert (alone - shared).norm() < 0.05 * alone.norm()
+
+
+def test_the_process_group_is_freed_before_python_exits(tmp_path: Path) -> None:
+    """Otherwise gloo's threads keep running, and occasionally abort the process as it exits.
+
+    torchrun starts new interpreters, which matters here: a warm one has done all its imports before it joins.
+    """
+    data = write_zip(made_faces(people=8, per_person=2), tmp_path / "faces.zip")
+    script = tmp_path / "watch_the_group.py"
+    script.write_text(WATCH_THE_GROUP)
+    options = ["--preset=tiny", "--images=8", "--device=cpu", f"--data={data}", f"--out={tmp_path / 'run'}"]
+    launch("train", *options, program=[str(script)])
+    assert (tmp_path / "run/generator.safetensors").exists()
 
 
 def test_a_share_is_its_part_of_the_batch() -> None:
