@@ -126,8 +126,9 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     if size == 1:
         yield ALONE
         return
-    # The default arguments in this package keep whichever group exists when it is imported, and the first optimiser
-    # imports it. A group that is kept keeps its threads, which can then abort the process while Python exits.
+    # Creating an optimiser imports torch.distributed.nn, whose functions take the current group as a default argument.
+    # Unless that import comes first, the group outlives destroy_process_group, and gloo's threads can abort the
+    # process while Python exits.
     import_module("torch.distributed.nn")
     if cuda and torch.cuda.is_available():
         dist.init_process_group("nccl", device_id=select_gpu(local))
