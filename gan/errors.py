@@ -52,6 +52,12 @@ class CollapseError(TrainingDivergedError):
     """The generator draws nearly the same face for every latent vector."""
 
 
+class LostProcessError(ProducerError):
+    """One of the processes that train together has ended or no longer answers."""
+
+    exit_code = REFUSED
+
+
 class FilterError(ProducerError):
     """The filter that rejects generated images resembling a training face cannot be built or calibrated."""
 

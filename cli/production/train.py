@@ -436,7 +436,7 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
     """Yield the group of processes that train together, which without `torchrun` is only this one.
 
     The first process (rank 0) also locks the output folder `out` against other training runs. Errors of the GPU or
-    of memory get the advice to resume.
+    of memory, and a lost process, get the advice to resume.
     """
     from facechain.gan.training.distributed import open_group
     from facechain.gan.training.run_lock import lock_run_folder

@@ -208,14 +208,19 @@ def explaining_lack_of_memory() -> Iterator[None]:
 
 @contextmanager
 def advising_to_resume(out: Path) -> Iterator[None]:
-    """Name `--resume` first if memory runs out or the GPU fails, and the run folder `out` has a checkpoint.
+    """Advise `--resume` if memory runs out, the GPU fails or another process is lost, provided that `out` has a checkpoint.
 
     Such failures are often temporary. A new run would lose the work so far, and spend a private run's ε again.
     """
+    from facechain.gan.errors import LostProcessError
     from facechain.gan.model.checkpoints import newest_state
 
     try:
         yield
+    except LostProcessError as error:
+        if newest_state(out) is not None:
+            error.advice = Step(error.advice, ". If one was killed, ", _continue_from_checkpoint())
+        raise
     except (MemoryError, RuntimeError, RefusedError) as error:
         original = error.__cause__ if isinstance(error, RefusedError) else error
         cause, when = _lack_of_memory(original), "memory is free"
@@ -223,14 +228,18 @@ def advising_to_resume(out: Path) -> Iterator[None]:
             cause, when = f"the GPU failed ({_first_sentences(original)})", "the GPU works"
         if cause is None or newest_state(out) is None:
             raise
-        # The options of torchrun are unknown here, so its command cannot be printed.
-        context = click.get_current_context(silent=True)
-        option = "--auto-resume" if context and context.params.get("auto_resume") else "--resume"
-        command = changed_command({option: None}, () if "RANK" in os.environ else None)
-        advice = Step(f"when {when} again, continue from the last checkpoint: ", command)
+        advice = Step(f"when {when} again, ", _continue_from_checkpoint())
         if isinstance(error, RefusedError):
             advice = joined(". Only if that fails too, ", advice, advice_of(error))
         raise RefusedError(cause, advice=advice) from error
+
+
+def _continue_from_checkpoint() -> str:
+    context = click.get_current_context(silent=True)
+    option = "--auto-resume" if context and context.params.get("auto_resume") else "--resume"
+    # The options of torchrun are unknown here, so its command cannot be printed.
+    command = changed_command({option: None}, () if "RANK" in os.environ else None)
+    return Step("continue from the last checkpoint: ", command)
 
 
 def _first_sentences(error: BaseException | None) -> str:

@@ -10,6 +10,7 @@ batch normalisation sees only one process's slice, as in PyTorch's own data para
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -20,10 +21,16 @@ from torch import Tensor
 from torch import distributed as dist
 
 from facechain.gan.device import select_gpu
-from facechain.gan.errors import ConfigError
+from facechain.gan.errors import ConfigError, LostProcessError
 
 LAUNCHED = ("RANK", "WORLD_SIZE", "LOCAL_RANK")
 """The environment variables that `torchrun` sets for each process."""
+_LOST_CONNECTION = re.compile(
+    r"gloo/transport/tcp/\S+\] "
+    r"(?P<detail>(Connection closed|Read error|writev|Socket|Timed out|(Read|Write) timeout).*?)(\. |$)",
+    re.MULTILINE,
+)
+"""How gloo says that another process is gone. PyTorch raises a plain RuntimeError, so only its text identifies it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,6 +116,7 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
         ConfigError: one of RANK, WORLD_SIZE and LOCAL_RANK is set, but not all are set to integers, and WORLD_SIZE
             is not 1. Or there are more processes than GPUs.
         DeviceError: this process's GPU cannot compute.
+        LostProcessError: training runs on CPUs, and the connection to another process was lost.
     """
     # Kubernetes' training operators and some job scripts set only part of the variables for a single process.
     if os.environ.get("WORLD_SIZE") == "1" or not any(name in os.environ for name in LAUNCHED):
@@ -136,5 +144,12 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
         dist.init_process_group("gloo")
     try:
         yield ProcessGroup(rank=rank, size=size, local_rank=local)
+    except RuntimeError as error:
+        if (lost := _LOST_CONNECTION.search(str(error))) is None:
+            raise
+        raise LostProcessError(
+            f"another training process has ended or no longer answers ({lost['detail']})",
+            advice="look for the cause in the output of the other processes",
+        ) from error
     finally:
         dist.destroy_process_group()

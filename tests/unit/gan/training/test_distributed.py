@@ -196,6 +196,25 @@ def test_processes_that_get_sigterm_again_and_again_write_their_checkpoint(tmp_p
     assert (out / "generator.safetensors").exists()
 
 
+@pytest.mark.parametrize("killed, has_checkpoint", [(0, True), (1, True), (1, False)])
+def test_a_killed_process_is_not_called_a_bug(killed, has_checkpoint, tmp_path, capfd):
+    data, out = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip"), tmp_path / "run"
+    length = ("--preset=tiny", "--set=batch=2", "--images=900000")
+    length += (f"--checkpoint-images={8 if has_checkpoint else 900000}",)
+    with two_processes("train", f"--data={data}", f"--out={out}", "--device=cpu", *length) as processes:
+        stats = out / "stats.jsonl"
+        wait_until(
+            lambda: newest_state(out) if has_checkpoint else stats.exists() and stats.stat().st_size,
+            seconds=DEADLINE_SECONDS,
+            what="some steps",
+        )
+        processes[killed].kill()
+        assert processes[1 - killed].wait(DEADLINE_SECONDS) == 5
+    printed = capfd.readouterr().err
+    assert "error: another training process has ended" in printed
+    assert ("--resume" in printed) == has_checkpoint
+
+
 @pytest.mark.parametrize("difference", ["images", "people"])
 def test_processes_with_different_data_refuse_to_start(difference, tmp_path, capfd):
     faces, hosts = made_faces(people=16, per_person=2), (tmp_path / "a", tmp_path / "b")
