@@ -52,8 +52,11 @@ class CollapseError(TrainingDivergedError):
     """The generator draws nearly the same face for every latent vector."""
 
 
-class LostProcessError(ProducerError):
-    """One of the processes that train together has ended or no longer answers."""
+class LostProcessError(ProducerError, RuntimeError):
+    """One of the processes that train together has ended or stopped responding.
+
+    It is also a RuntimeError, like the error from PyTorch that it replaces, because programs may catch that.
+    """
 
     exit_code = REFUSED
 

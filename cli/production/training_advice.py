@@ -208,7 +208,7 @@ def explaining_lack_of_memory() -> Iterator[None]:
 
 @contextmanager
 def advising_to_resume(out: Path) -> Iterator[None]:
-    """Advise `--resume` if memory runs out, the GPU fails or another process is lost, provided that `out` has a checkpoint.
+    """Advise `--resume` after a lack of memory, a GPU failure or a lost process, if `out` has a checkpoint.
 
     Such failures are often temporary. A new run would lose the work so far, and spend a private run's ε again.
     """
@@ -219,7 +219,7 @@ def advising_to_resume(out: Path) -> Iterator[None]:
         yield
     except LostProcessError as error:
         if newest_state(out) is not None:
-            error.advice = Step(error.advice, ". If one was killed, ", _continue_from_checkpoint())
+            error.advice = Step(error.advice, ". If one of them was killed, ", _continue_from_checkpoint())
         raise
     except (MemoryError, RuntimeError, RefusedError) as error:
         original = error.__cause__ if isinstance(error, RefusedError) else error

@@ -148,7 +148,7 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
         if (lost := _LOST_CONNECTION.search(str(error))) is None:
             raise
         raise LostProcessError(
-            f"another training process has ended or no longer answers ({lost['detail']})",
+            f"another training process has ended or stopped responding ({lost['detail']})",
             advice="look for the cause in the output of the other processes",
         ) from error
     finally:

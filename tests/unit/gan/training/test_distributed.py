@@ -48,6 +48,23 @@ code = run(sys.argv[1:])
 sys.exit("something still refers to the process group" if group() is not None else code)
 """
 """Runs a command, and fails if its process group outlives it."""
+LOSE_A_PROCESS = """
+import os
+import sys
+
+from facechain.gan.training.distributed import open_group
+
+try:
+    with open_group(cuda=False) as group:
+        group.wait()
+        if not group.leads:
+            os._exit(0)
+        group.wait()
+except RuntimeError:
+    sys.exit(0)
+sys.exit("the lost process went unnoticed")
+"""
+"""Lets the second process vanish, and fails unless the first one can catch that as a RuntimeError."""
 
 
 def launch(*words: str, program=("-m", "facechain.cli")) -> subprocess.CompletedProcess[bytes]:
@@ -205,7 +222,7 @@ def test_a_killed_process_is_not_called_a_bug(killed, has_checkpoint, tmp_path, 
         stats = out / "stats.jsonl"
         wait_until(
             lambda: newest_state(out) if has_checkpoint else stats.exists() and stats.stat().st_size,
-            seconds=DEADLINE_SECONDS,
+            seconds=40,
             what="some steps",
         )
         processes[killed].kill()
@@ -213,6 +230,12 @@ def test_a_killed_process_is_not_called_a_bug(killed, has_checkpoint, tmp_path, 
     printed = capfd.readouterr().err
     assert "error: another training process has ended" in printed
     assert ("--resume" in printed) == has_checkpoint
+
+
+def test_a_program_can_catch_a_lost_process_as_a_runtime_error(tmp_path):
+    script = tmp_path / "lose_a_process.py"
+    script.write_text(LOSE_A_PROCESS)
+    assert launch(program=[str(script)]).returncode == 0
 
 
 @pytest.mark.parametrize("difference", ["images", "people"])
