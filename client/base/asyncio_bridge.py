@@ -9,12 +9,13 @@ import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any, Final, Generic, ParamSpec, TypeVar
 
 ArgumentsP = ParamSpec("ArgumentsP")
 ResultT = TypeVar("ResultT")
 _Ready = Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]
 """Delivers a started thread's event loop and the event that ends it, or the error that kept it from starting."""
+_SIGNAL_CHECK_SECONDS: Final = 0.2
 
 
 async def in_thread(
@@ -94,11 +95,25 @@ class LoopThread:
             raise RuntimeError(problem)
         cancellable = _Cancellable(work)
         try:
-            return asyncio.run_coroutine_threadsafe(cancellable.run(), self._loop).result()
+            return _wait_for_result(asyncio.run_coroutine_threadsafe(cancellable.run(), self._loop))
         except BaseException:
             with suppress(RuntimeError):  # the loop is already closed
                 self._loop.call_soon_threadsafe(cancellable.stop)
             raise
+
+
+def _wait_for_result(future: Future[ResultT]) -> ResultT:
+    """Return the result of `future`, waking up regularly so that Python can handle Ctrl-C.
+
+    A signal does not end a wait if it arrives just before the wait begins, or if another thread receives it.
+    """
+    try:
+        while not future.done():
+            with suppress(TimeoutError):
+                future.exception(_SIGNAL_CHECK_SECONDS)
+        return future.result()
+    finally:
+        del future  # otherwise an error's traceback forms a cycle that keeps the client alive
 
 
 class _Cancellable(Generic[ResultT]):

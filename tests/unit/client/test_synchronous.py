@@ -5,6 +5,7 @@ import gc
 import inspect
 import os
 import pickle
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -144,14 +145,17 @@ def test_a_callback_that_asks_its_own_client_is_told(image_node: ApiThread) -> N
             node.ask(question)
 
 
-def test_an_interrupt_cancels_what_is_waited_for(
-    image_node: ApiThread, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("wakes_the_caller", [True, False])
+def test_an_interrupt_cancels_what_is_waited_for(image_node: ApiThread, wakes_the_caller: bool) -> None:
     cancelled = threading.Event()
 
     async def question(_api: NodeApi) -> None:
         try:
-            os.kill(os.getpid(), 2)
+            if wakes_the_caller:
+                os.kill(os.getpid(), signal.SIGINT)
+            else:
+                await asyncio.sleep(0.05)  # lets the caller begin to wait
+                signal.raise_signal(signal.SIGINT)  # goes to the client's own thread
             await asyncio.Event().wait()
         finally:
             cancelled.set()
