@@ -107,13 +107,10 @@ def _wait_for_result(future: Future[ResultT]) -> ResultT:
 
     A signal does not end a wait if it arrives just before the wait begins, or if another thread receives it.
     """
-    try:
-        while not future.done():
-            with suppress(TimeoutError):
-                future.exception(_SIGNAL_CHECK_SECONDS)
-        return future.result()
-    finally:
-        del future  # otherwise an error's traceback forms a cycle that keeps the client alive
+    while not future.done():
+        with suppress(TimeoutError):
+            future.exception(_SIGNAL_CHECK_SECONDS)
+    return future.result()
 
 
 class _Cancellable(Generic[ResultT]):
