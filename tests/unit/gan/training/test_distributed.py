@@ -65,6 +65,17 @@ except RuntimeError:
 sys.exit("the lost process went unnoticed")
 """
 """Lets the second process vanish, and fails unless the first one can catch that as a RuntimeError."""
+RAISE_ANOTHER_ERROR = """
+from facechain.gan.training.distributed import open_group
+
+try:
+    with open_group(cuda=False) as group:
+        group.wait()
+        raise RuntimeError("Read error in an image")
+except RuntimeError as error:
+    print(repr(error))
+"""
+"""Prints what becomes of an error that only sounds like one of gloo's."""
 
 
 def launch(*words: str, program=("-m", "facechain.cli")) -> subprocess.CompletedProcess[bytes]:
@@ -236,6 +247,12 @@ def test_a_program_can_catch_a_lost_process_as_a_runtime_error(tmp_path):
     script = tmp_path / "lose_a_process.py"
     script.write_text(LOSE_A_PROCESS)
     assert launch(program=[str(script)]).returncode == 0
+
+
+def test_another_error_is_not_blamed_on_a_lost_process(tmp_path):
+    script = tmp_path / "raise_another_error.py"
+    script.write_text(RAISE_ANOTHER_ERROR)
+    assert b"RuntimeError('Read error in an image')" in launch(program=[str(script)]).stdout
 
 
 @pytest.mark.parametrize("difference", ["images", "people"])
