@@ -190,7 +190,7 @@ check-containers: $(VENV)/.dev ## build and run the compose network, and prove o
 	@PYTHONPATH=$(CURDIR)/tests:$(CURDIR)/$(SCHEMAS) $(BIN)/python tests/containers/check_containers.py $(addprefix --engine ,$(ENGINE)) --pip-args='$(PIP_ARGS)' $(ARGS)
 
 coverage: $(VENV)/.dev ## branch coverage of consensus/ by its unit tests: 100%, or it fails
-	@$(BIN)/pytest -q -n logical --maxprocesses 8 tests/unit/consensus tests/unit/node/chain/test_evicted_headers.py tests/released/test_old_consensus_functions.py --cov=facechain.consensus --cov-branch --cov-report=term-missing:skip-covered --cov-fail-under=100 --timeout=600 $(ARGS)
+	@$(BIN)/pytest -q -n logical --maxprocesses 8 tests/unit/consensus tests/unit/node/chain/test_evicted_headers.py --cov=facechain.consensus --cov-branch --cov-report=term-missing:skip-covered --cov-fail-under=100 --timeout=600 $(ARGS)
 
 mutate: $(VENV)/.dev ## change MODULES in every way mutmut knows, in a copy of the last commit; their tests must notice
 	@nice $(BIN)/python tests/mutation/mutate.py $(MODULES)

@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from functools import partial
 
 from facechain.consensus.base.ed25519 import check_library
-from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.enums_and_permissions import SEALING_ROLE
@@ -113,7 +112,6 @@ class SystemClock:
         await asyncio.sleep(seconds)
 
 
-@old_attributes(runner="chain_writer")
 class Node:
     """A node with all its components. Create it with :meth:`open`, then call :meth:`run`."""
 

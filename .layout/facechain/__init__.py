@@ -1,12 +1,9 @@
 """facechain is a peer-to-peer ledger of synthetic faces and other AI-generated images.
 
-Importing this package installs the import hook that keeps old module paths working. The import must stay
-fast, so `__version__` is computed on first access.
+Importing this package must stay fast, so `__version__` is computed on first access.
 """
 
 from typing import TYPE_CHECKING
-
-from . import old_paths
 
 __version__: str
 
@@ -18,6 +15,3 @@ if not TYPE_CHECKING:  # a module-level __getattr__ would hide misspelt names fr
         from .version import find_version  # noqa: PLC0415 - rarely needed
 
         return find_version()
-
-
-old_paths.install()

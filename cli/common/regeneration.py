@@ -17,7 +17,6 @@ import click
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.consensus.audit.model_terms import generation_details
 from facechain.consensus.base.exit_codes import advice_of
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
@@ -95,7 +94,6 @@ def regenerate_choice(*, regenerate: bool, no_regenerate: bool) -> bool | None:
     return regenerate or (False if no_regenerate else None)
 
 
-@old_keywords(means="regeneration")
 def regenerate_registered(
     provenance: Provenance,
     image: AuditedImage | None,
@@ -122,7 +120,6 @@ def regenerate_registered(
     )
 
 
-@old_keywords(means="regeneration")
 def regeneration_policy(regeneration: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
     """Return what the client library needs to generate images again, also with the generators that only `gan` runs."""
     from facechain.client.auditing.image.regenerator import RegenerationPolicy

@@ -20,7 +20,6 @@ from typing import Any, Final
 
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.consensus.base.renamed import old_methods
 from facechain.media.system.processes import ProcessId, wait_for_end
 from facechain.media.system.signals import posix_signal
 
@@ -56,7 +55,6 @@ WITNESS_PACE: Final = ("--every", "4", "--depth", "2")
 Until = Callable[[tuple[NodeSnapshot, ...]], bool | Awaitable[bool]]
 
 
-@old_methods(look="poll_nodes")
 class TrialNetwork:
     """Starts, stops and queries the node processes of a local test network.
 

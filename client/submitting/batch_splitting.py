@@ -12,7 +12,6 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.batch.provenance_stages import resolve
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, ImageBatch
 from facechain.consensus.statement import ABSENT, BatchHeader, group_id, seed_commitment
@@ -59,7 +58,6 @@ def records_per_part(params: Params, *, public: bool) -> int:
     return min((limit - STATEMENT_OVERHEAD_BYTES) // each, MAX_BATCH_RECORDS)
 
 
-@old_keywords(looks="phashes")
 def split(draft: Draft, records: Records, phashes: Sequence[bytes], params: Params) -> tuple[Part, ...]:
     """Split a batch's images into as few statements as the network's size limits allow, keeping their order.
 

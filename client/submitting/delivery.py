@@ -31,7 +31,6 @@ from facechain.client.submitting.publication import (
 )
 from facechain.client.submitting.removals.shared_images import removed_images
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -80,7 +79,6 @@ class BatchDelivery:
     genesis: Genesis
     parts: tuple[Part, ...]
 
-    @old_keywords(group="batch")
     def __init__(
         self,
         client: NodeApi,

@@ -29,7 +29,6 @@ from facechain.client.submitting.uploads.file_upload import max_file_bytes
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.base.exit_codes import advice_of
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.repair_advice import command_in
@@ -180,7 +179,6 @@ class Submitter:
             limit = ENCRYPTED_FILE_BYTES_MAX
         return await in_thread(encrypted_records, folder, self.open_key(), limit)
 
-    @old_keywords(group="batch")
     async def deliver(
         self, batch: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
     ) -> SubmissionReceipt:

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ClientError
-from facechain.consensus.base.renamed import old_keywords, old_methods
 from facechain.media.system.role_advice import cautious_grant_advice
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
@@ -64,11 +63,9 @@ class WitnessReport:
         return {"state": self.state, "text": self.text, "height": self.height, "hash": self.hash}
 
 
-@old_methods(look="cast_due_votes")
 class Witness:
     """Follows a node's chain, and signs an administrator's votes to confirm blocks as checkpoints."""
 
-    @old_keywords(tell="notify")
     def __init__(
         self,
         client: NodeApi,

@@ -17,7 +17,6 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from facechain.consensus.base.renamed import old_methods
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, DatasetError, TrainingDivergedError
 from facechain.gan.model.checkpoints import state_tensors
@@ -41,7 +40,6 @@ The average thus forgets the random initial weights quickly.
 """
 
 
-@old_methods(take_moments="take_mean_losses")
 class ExpressionTrainer:
     """Holds the expression classifier, its optimiser and its weight average, and runs training steps.
 

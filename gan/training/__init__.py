@@ -16,10 +16,3 @@ the sums of an adaptation. Its randomness comes from a secret key instead of the
 A run ends by writing `generator.safetensors` and the stage records of its data set and training. Those
 contain the generator's hash, which links every generated image to this run.
 """
-
-from typing import TYPE_CHECKING
-
-from facechain.old_paths import names_of
-
-if not TYPE_CHECKING:  # names that are looked up as the program runs would hide mistakes from a type checker
-    __getattr__ = names_of(__name__)

@@ -13,7 +13,6 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.consensus.base.renamed import old_methods
 from facechain.gan.errors import CollapseError
 
 COLLAPSED_SHARE = 0.05
@@ -84,7 +83,6 @@ def _nearest_distance(pixels: NDArray[np.float64]) -> float:
     return float(np.sqrt(np.median(squares.min(axis=1)).clip(min=0)))
 
 
-@old_methods(look="check_samples")
 class CollapseWatch:
     """Compares the variety of generated samples with that of real faces at every checkpoint.
 

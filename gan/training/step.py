@@ -16,7 +16,6 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from facechain.consensus.base.renamed import old_methods
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
@@ -41,7 +40,6 @@ MOMENT_MAX = 1e4
 FLIPPED = 0.5
 
 
-@old_methods(take_moments="take_mean_losses")
 class Trainer:
     """Holds the generator and the discriminator with their optimisers, and runs training steps.
 

@@ -20,7 +20,6 @@ from typing import IO, Final
 
 from facechain.consensus.audit.batch_evidence import is_batch_proof
 from facechain.consensus.base.hashing import HASH_BYTES
-from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.errors import FileRejected, MissingPackageError
 from facechain.media.files.file_names import MARK_FILES, is_junk_file, is_system_file, system_prefix_of
@@ -118,7 +117,6 @@ def outer_file(name: str) -> str:
     return name if packed is None else packed[1]
 
 
-@old_attributes(litter="junk_files")
 class Contents:
     """The files of one batch folder, or a data set's files outside all batch folders.
 

@@ -17,7 +17,6 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, Any, BinaryIO, Final, Protocol
 
-from facechain.consensus.base.renamed import old_attributes
 from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import MAX_FILE_BYTES
 
@@ -233,7 +232,6 @@ def _name_inside(root: Path, path: Path) -> str | None:
     return path.relative_to(root).as_posix() if path.is_relative_to(root) else None
 
 
-@old_attributes(litter_count="junk_count")
 class ZipSource:
     """Lists and reads the files in a zip archive, without unpacking them to disk. Implements `Source`."""
 

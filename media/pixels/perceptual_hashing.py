@@ -16,7 +16,6 @@ import math
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.payloads import PERCEPTUAL_BYTES
 
 if TYPE_CHECKING:
@@ -97,7 +96,6 @@ def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
     return [row.tobytes() for row in np.packbits(2 * low > middle[:, None], axis=1)]
 
 
-@old_keywords(look="phash")
 def is_distinctive(phash: bytes) -> bool:
     """Return whether a perceptual hash has enough information to search by.
 

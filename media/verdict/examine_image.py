@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from facechain.consensus.base.renamed import old_keywords
-
 if TYPE_CHECKING:
     from facechain.consensus.audit.evidence_verification import Subject
     from facechain.media.pixels.pixel_hashing import Pixels
@@ -149,7 +147,6 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
     return replace(image, further_data=find_further_data(data))
 
 
-@old_keywords(look="phash")
 def hash_image(data: bytes, name: str, pixels: Pixels, *, phash: bytes, note: str | None) -> AuditedImage:
     """Build an `AuditedImage` from a file, its decoded pixels and its perceptual hash `phash`.
 

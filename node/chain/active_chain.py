@@ -21,7 +21,6 @@ from types import MappingProxyType
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation, Temporary
 from facechain.consensus.base.exit_codes import ExitCode
-from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
 from facechain.consensus.params import Genesis, Params
@@ -102,7 +101,6 @@ class ChainPolicy:
     minimum_chainwork: int = 0
 
 
-@old_methods(call="pending_checkpoint")
 class ActiveChain(ChainReading):
     """The chain of one node: its headers, its store and its tip. Opened with :meth:`open`."""
 

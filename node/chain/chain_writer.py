@@ -23,7 +23,6 @@ from functools import partial, wraps
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
-from facechain.consensus.base.renamed import old_attributes, old_keywords, old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.state import FixedView
 from facechain.consensus.statement import Statement
@@ -83,7 +82,6 @@ class StorePaused(StoreError):
 
     code = "store-unavailable"
 
-    @old_keywords(trouble="store_error")
     def __init__(self, store_error: StoreError) -> None:
         super().__init__(
             "the node cannot accept new data until the store recovers, and will keep retrying: "
@@ -103,10 +101,6 @@ def _to_completion(
     return shielded
 
 
-@old_attributes(
-    trouble="store_error", trouble_changed="store_error_changed", trouble_since_ms="store_error_since_ms"
-)
-@old_methods(note_trouble="note_store_error")
 class ChainWriter:
     """The only writer of a chain and its mempool. Create it with :meth:`open` and use it with `async with`."""
 

@@ -10,14 +10,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Generic, ParamSpec
 
-from facechain.consensus.base.renamed import old_keywords, old_methods
-
 P = ParamSpec("P")
 
 _log = logging.getLogger(__name__)
 
 
-@old_methods(tell="notify")
 class Listeners(Generic[P]):
     """The callbacks for one kind of event. They are called on the event loop, in order of subscription."""
 
@@ -58,7 +55,6 @@ class ListenerSlot(Generic[P]):
         getattr(owner, self._listeners).slot = listener
 
 
-@old_keywords(tell="callback")
 def call_logging_errors(callback: Callable[[], None], what: str) -> None:
     """Call `callback`. If it raises an exception, log that `what` failed, and carry on."""
     try:

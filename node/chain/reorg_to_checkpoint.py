@@ -9,14 +9,12 @@ work. It refuses, and alerts the operator, if the switch would undo an earlier c
 from __future__ import annotations
 
 from facechain.consensus.base.errors import RuleViolation
-from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.node.sync.limits_and_peer_state import PendingCheckpoint
 
 from .checkpoint_votes import BlockPlace
 
 
-@old_methods(look="find_pending")
 class CheckpointSwitch:
     """Decides whether the node must switch branch to reach the block that administrators declared final.
 

@@ -18,7 +18,6 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
-from facechain.consensus.base.renamed import old_keywords, old_methods
 from facechain.consensus.chain import HeaderNode
 from facechain.node.mempool import Drop
 
@@ -67,11 +66,9 @@ class ReorgCounts:
     """Number of branches that would have won, but that this node refused because they forked off too far back."""
 
 
-@old_methods(look="check_refused_branches")
 class ReorgWatch:
     """Counts a chain's reorganisations and raises alarms. Use it only on the event loop's thread."""
 
-    @old_keywords(tell="notify")
     def __init__(
         self,
         chain: ActiveChain,

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from facechain.consensus.audit.anonymization_review_claims import DeclaredReview, ReviewRecord
 from facechain.consensus.audit.declared_image_kind import has_replaced_faces
 from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import ImageBatch, Stage
 from facechain.consensus.statement import BatchHeader, Statement
@@ -134,7 +133,6 @@ def _table(rows: Iterable[Mapping[str, str]]) -> dict[str, Column]:
     return {name: np.array([_POSITIONS[name][row[name]] for row in listed], np.uint8) for name in listed[0]}
 
 
-@old_keywords(trail="provenance")
 def generation_details(provenance: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the details of the generation stage in a batch's provenance. They are empty if it has none."""
     steps = provenance["steps"]

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.combine_registrations import result_of
 from facechain.consensus.audit.model_terms import combined_terms
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from facechain.consensus.payloads import Stage
@@ -220,7 +219,6 @@ def clusters_in(records: Records) -> NDArray[np.uint16]:
     return columns[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
 
-@old_keywords(looks="phashes")
 def rank_by_typicality(
     clusters: NDArray[np.uint16], phashes: NDArray[np.uint8] | None
 ) -> Iterator[tuple[int, NDArray[np.intp], float | None]]:
@@ -253,7 +251,6 @@ def rank_by_typicality(
         yield int(name), order[start : start + size], None if spread is None else float(spread)
 
 
-@old_keywords(sealed="mined")
 def producers_view(
     snapshot: ChainSnapshot, catalogue: Catalogue, names: Mapping[bytes, str], mined: Counter[bytes]
 ) -> list[dict[str, Any]]:

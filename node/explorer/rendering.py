@@ -17,7 +17,6 @@ from facechain.consensus.audit.anonymization_review_claims import describe_revie
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.audit.privacy_claims import compared_with
 from facechain.consensus.base.display import time_text
-from facechain.consensus.base.renamed import old_keywords
 from facechain.media.dataset.download_size import rounded_size
 from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
 from facechain.media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
@@ -53,7 +52,6 @@ def terms_of_use(stage: object) -> str | None:
     return None
 
 
-@old_keywords(trail="provenance")
 def batch_terms(model: object, provenance: Mapping[str, Any]) -> str | None:
     """Return the terms of use of a batch's images, from the model that it names and the rest of its provenance."""
     return image_terms(terms_of_use(model), generation_details(provenance))

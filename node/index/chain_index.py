@@ -15,7 +15,6 @@ from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar, cast
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Body, SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import Records
@@ -233,7 +232,6 @@ def pick_statement(statements: Sequence[Statement | None], place: Place) -> Stat
     return statements[place.index]
 
 
-@old_methods(looks="phashes")
 class ChainReader:
     """Answers queries about the active chain from one snapshot of the store."""
 

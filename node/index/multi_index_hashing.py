@@ -17,8 +17,6 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from facechain.consensus.base.renamed import old_keywords
-
 Hashes = NDArray[np.uint64]
 """256-bit perceptual hashes, as an array of shape (n, 4)."""
 
@@ -76,7 +74,6 @@ class MultiIndex:
         keys &= np.uint64((1 << self._bits) - 1)
         return keys.view(np.int64)
 
-    @old_keywords(look="phash")
     def within(self, phash: bytes, max_distance: int) -> tuple[NDArray[np.uint32], NDArray[np.uint32]] | None:
         """Find the hashes that differ from the perceptual hash `phash` in at most `max_distance` bits.
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from facechain.consensus.base.renamed import old_keywords
-
 
 class CheckSeverity(StrEnum):
     """The severity of a check's result."""
@@ -39,13 +37,11 @@ def good(name: str, found: str) -> DoctorFinding:
     return DoctorFinding(name=name, state=CheckSeverity.GOOD, found=found)
 
 
-@old_keywords(cure="advice")
 def problem(name: str, found: str, advice: str) -> DoctorFinding:
     """Return the result of a check that found a fault which stops the node from working."""
     return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=advice)
 
 
-@old_keywords(cure="advice")
 def warning(name: str, found: str, advice: str) -> DoctorFinding:
     """Return the result of a check that found something which will cause a problem later."""
     return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=advice)

@@ -20,7 +20,6 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol, cast
 
 from facechain.consensus.base.errors import ConsensusError
-from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree
@@ -190,7 +189,6 @@ class NonceSearch(Protocol):
         """Return a nonce that makes the 152-byte header `prefix` hash below `target`. Cancelling stops the search."""
 
 
-@old_attributes(blocks_sealed="blocks_mined")
 class MinerController:
     """Mines with one key until cancelled."""
 

@@ -13,7 +13,6 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.chain_writer import ChainWriter
@@ -66,7 +65,6 @@ _log = logging.getLogger(__name__)
 class ChainBridge:
     """Passes received blocks and statements to the chain and mempool, and announces new ones to peers."""
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,

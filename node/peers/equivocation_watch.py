@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from facechain.consensus.base.errors import RuleViolation
-from facechain.consensus.base.renamed import old_attributes
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
@@ -29,7 +28,6 @@ TAKEN: Final = frozenset({"bad-sequence", "sequence-taken"})
 _log = logging.getLogger(__name__)
 
 
-@old_attributes(tell="notify")
 class EquivocationWatch:
     """Watches the chain and mempool for keys that sign conflicting blocks or statements, and logs them."""
 

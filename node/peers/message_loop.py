@@ -16,7 +16,6 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.base.clocks import monotonic_ms
@@ -70,7 +69,6 @@ _log = logging.getLogger(__name__)
 class MessageLoop:
     """Passes messages between the peer connections and the protocol state machines. Start it by calling `run`."""
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,

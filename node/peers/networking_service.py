@@ -15,7 +15,6 @@ from dataclasses import replace
 from functools import partial
 from random import SystemRandom
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.due.unservable_files import WithheldFiles
 from facechain.node.image_store.storage.combined_store import ImageFolders
@@ -56,7 +55,6 @@ class NetworkingService:
     Call `save_last` afterwards, to store which peers to reconnect to at the next start.
     """
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,

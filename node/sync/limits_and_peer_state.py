@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
-from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import Block, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.node.base.bounded_dict import put_bounded
@@ -39,7 +38,6 @@ class PendingCheckpoint:
     """
 
 
-@old_methods(call="pending_checkpoint")
 class ChainPort(Protocol):
     """The interface through which the synchroniser reads the chain and adds headers to it."""
 

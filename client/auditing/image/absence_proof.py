@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError, UsageError
-from facechain.consensus.base.renamed import old_keywords
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
@@ -15,7 +14,6 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.verify_absence import JudgedAbsence
 
 
-@old_keywords(keeper="trust_store")
 async def fetch_absence(
     client: NodeApi, pixel_hash: bytes, *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> tuple[bytes, JudgedAbsence]:
@@ -43,7 +41,6 @@ async def fetch_absence(
     return data, found
 
 
-@old_keywords(keeper="trust_store")
 def judge_absence_file(
     data: bytes,
     pixel_hash: bytes | None,

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import reasons_of
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.short_repr import short_repr
 
 from .registration_evidence import (
@@ -154,7 +153,6 @@ class Audit:
         return erased_by(provenance, (claim.provenance for claim in self.claims))
 
 
-@old_keywords(keeper="trust_store")
 async def audit_hash(
     client: NodeApi,
     digest: bytes,
@@ -173,7 +171,6 @@ async def audit_hash(
     return _audit(found, digest, None, trusted)
 
 
-@old_keywords(keeper="trust_store")
 async def audit_image(
     client: NodeApi,
     image: AuditedImage,
@@ -235,7 +232,6 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     return linked if agrees else claim.proof
 
 
-@old_keywords(keeper="trust_store")
 def audit_proof(
     image: AuditedImage | bytes,
     proof: bytes,

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, ExitCode
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.short_repr import short_repr
 
 from .audit import Unproven, audit_hash, audit_image
@@ -122,7 +121,6 @@ class Audited:
         return ExitCode.FAILED if self.error is None else self.error.exit_code
 
 
-@old_keywords(keeper="trust_store")
 async def audit_each(
     client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> AsyncGenerator[Audited, None]:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, NotFoundError
 from facechain.client.base.responses import Fields, NodeStatus
-from facechain.consensus.base.renamed import old_keywords
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
@@ -67,7 +66,6 @@ class PrefetchedVerifier:
     once.
     """
 
-    @old_keywords(keeper="trust_store")
     def __init__(
         self, trusted: bytes | None, trust_store: TrustStore | None, own: TrustAnchors | None = None
     ) -> None:
@@ -122,7 +120,6 @@ class PrefetchedVerifier:
         return self._kept
 
 
-@old_keywords(keeper="trust_store")
 async def judge_claims(
     client: NodeApi,
     digest: bytes,

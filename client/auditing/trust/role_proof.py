@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.api_tokens import ask_node
 from facechain.client.base.errors import CheckFailedError, UsageError
-from facechain.consensus.base.renamed import old_keywords
 
 from .header_chain import HeaderChain, read_headers
 from .other_network import other_network_error
@@ -67,7 +66,6 @@ def fetch(role: str, key: bytes, *, api: str, data_dir: DataDir) -> RoleFile:
     return ask_node(api, data_dir, lambda node: role_file(node, role, key))
 
 
-@old_keywords(keeper="trust_store")
 def fetch_with_headers(
     role: str, key: bytes, trust_store: TrustStore | None, *, api: str, data_dir: DataDir
 ) -> tuple[RoleFile, LightClient | None]:

@@ -12,7 +12,6 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UsageError
 from facechain.client.submitting.batch_parts import stage_details
 from facechain.consensus.audit.model_terms import TERMS
-from facechain.consensus.base.renamed import old_keywords
 from facechain.media.dataset.title import title_in
 
 if TYPE_CHECKING:
@@ -64,7 +63,6 @@ def terms_are_fixed(draft: Draft) -> UsageError:
     )
 
 
-@old_keywords(group="batch")
 async def check_reused_terms(
     client: NodeApi, batch: OutboxBatch, draft: Draft, receipt: SubmissionReceipt
 ) -> None:

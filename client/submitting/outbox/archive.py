@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Final
 
 from facechain.client.base.errors import RefusedError
-from facechain.consensus.base.renamed import old_keywords
 from facechain.media.files.atomic_write import sync_folder
 from facechain.media.files.synced import make_folders
 
@@ -40,7 +39,6 @@ class OutboxArchive:
     def newest_first(self) -> list[OutboxBatch]:
         return _entries(self._folder, "*")
 
-    @old_keywords(group="batch")
     def add(self, batch: OutboxBatch, height: int) -> None:
         """Move a batch here from the outbox. Raise RefusedError if another process is working on it."""
         blocks = 1 + sum(-(-path.stat().st_size // DISK_BLOCK_BYTES) for path in batch.path.iterdir())
@@ -63,7 +61,6 @@ class OutboxArchive:
             if used_bytes > ARCHIVE_BYTES_MAX:
                 batch.drop()
 
-    @old_keywords(group="batch")
     def take_back(self, batch: OutboxBatch) -> None:
         """Move an archived batch back into the outbox."""
         make_folders(self._batches_folder)
@@ -71,7 +68,6 @@ class OutboxArchive:
             _move(batch, self._batches_folder / batch.path.name.split("-")[2])
 
 
-@old_keywords(group="batch")
 def archive_marked(batch: OutboxBatch, height: int | None) -> None:
     """Move a marking client's batch into its data directory's archive, or delete it if no node has had all of it.
 

@@ -8,7 +8,6 @@ from contextlib import ExitStack, asynccontextmanager
 from typing import Final
 
 from facechain.client.base.errors import RefusedError
-from facechain.consensus.base.renamed import old_keywords
 
 from .store import BatchBusyError, OutboxBatch
 
@@ -25,7 +24,6 @@ class BatchDroppedError(RefusedError):
 
 
 @asynccontextmanager
-@old_keywords(group="batch")
 async def batch_lock(
     batch: OutboxBatch, *, timeout_seconds: float, on_warning: Callable[[str], object]
 ) -> AsyncIterator[None]:

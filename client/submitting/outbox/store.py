@@ -41,7 +41,6 @@ from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
-from facechain.consensus.base.renamed import old_keywords, old_methods
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import RECORD_BYTES, Records
@@ -370,7 +369,6 @@ def shared_outbox(outbox: Path) -> Path:
     return next((path for path in (outbox, outbox.parent.parent) if path.name == FOLDER), outbox)
 
 
-@old_methods(groups="batches")
 class Outbox:
     """A folder that keeps submitted batches on disk, so that a submission can be resumed after a crash."""
 
@@ -388,7 +386,6 @@ class Outbox:
         """The data directory that an advised command must name to find this outbox."""
         return shared_outbox(self.root).parent
 
-    @old_keywords(group="batch")
     def has_waiting(self, batch: OutboxBatch) -> bool:
         """Return whether `facechain submit --resume` will find a batch here after this program has ended.
 
@@ -396,7 +393,6 @@ class Outbox:
         """
         return batch.exists and not is_temporary(str(self.root)) and self.root == shared_outbox(self.root)
 
-    @old_keywords(looks="phashes")
     def keep(
         self, draft: Draft, records: Records, phashes: tuple[bytes, ...], file_list: bytes | None = None
     ) -> OutboxBatch:
@@ -563,7 +559,6 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     return sha256(parts + draft.version_key.encode() + seeds)[:NAME_BYTES].hex()
 
 
-@old_methods(looks="phashes")
 class OutboxBatch:
     """The folder in which one submitted batch is saved: its description, image hashes, statements and receipt."""
 

@@ -21,7 +21,6 @@ from facechain.client.submitting.batch_parts import all_parts, author_of_pruned,
 from facechain.client.submitting.key_rotation_lookup import is_administrator
 from facechain.client.submitting.upkeep.lost_batches import batches_with, warn_of_lost_links
 from facechain.consensus.base.hashing import sha256
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.media.dataset.attachments import (
@@ -175,7 +174,6 @@ def _saved_list(outbox: Outbox, batch: bytes) -> bytes | None:
     return next((saved.file_list() for _, saved, _ in batches_with(outbox, {batch})), None)
 
 
-@old_keywords(group="batch")
 def erasure_name(batch: OutboxBatch) -> bytes:
     """Return the name under which `PendingErasures` stores the erasure of a batch's attachments.
 

@@ -22,7 +22,6 @@ from facechain.client.submitting.uploads.label_upload import labels_at_node
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import read_batch_file
@@ -80,7 +79,6 @@ class Delivered:
     model: UploadState = UploadState.NONE_DUE
 
     @classmethod
-    @old_keywords(group="batch")
     def of_receipt(cls, batch: OutboxBatch) -> Delivered | None:
         """Return what a batch's receipt in the outbox says, or None if it has none."""
         if (receipt := batch.receipt()) is None:

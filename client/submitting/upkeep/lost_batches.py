@@ -37,7 +37,6 @@ from facechain.client.submitting.uploads.file_upload import files_at_node
 from facechain.client.submitting.uploads.label_upload import labels_at_node
 from facechain.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.payloads import Retract
 from facechain.media.files.synced import sync_files
@@ -61,7 +60,6 @@ class BatchWithdrawn(RefusedError):
     """A batch is not sent, because some of it was withdrawn or erased."""
 
 
-@old_keywords(group="batch")
 def is_final(batch: OutboxBatch) -> bool:
     """Return whether a batch has been seen below a checkpoint, in which case only restoring a backup can lose it."""
     return (batch.path / FINAL_FILE).exists()
@@ -151,14 +149,12 @@ def _advice_for_lost(data_dir: Path, withdrawn: Sequence[str], *, must_resume: b
     return Plan(*steps)
 
 
-@old_keywords(group="batch")
 def is_wholly_withdrawn(batch: OutboxBatch) -> bool:
     """Return whether the user has withdrawn every part of a batch. Losing such a batch does no harm."""
     parts = range(len((batch.receipt() or {})["parts"]))
     return all((batch.path / f"part-{index:04d}{_WHOLE}.withdrawn").exists() for index in parts)
 
 
-@old_keywords(groups="batches")
 def published(batches: Iterable[OutboxBatch], network: bytes) -> Iterator[OutboxBatch]:
     """Yield the batches that were once submitted in full to `network`. Damaged entries are skipped."""
     for batch in batches:
@@ -167,7 +163,6 @@ def published(batches: Iterable[OutboxBatch], network: bytes) -> Iterator[Outbox
                 yield batch
 
 
-@old_keywords(group="batch")
 async def is_lost(client: NodeApi, batch: OutboxBatch) -> bool:
     """Return whether the last part of a `published` batch is neither in a block nor in the mempool."""
     if (receipt := batch.receipt()) is None:  # a running producer has moved it
@@ -276,7 +271,6 @@ def note_withdrawals(withdrawn: Iterable[tuple[OutboxBatch, str]], *, is_whole: 
     )
 
 
-@old_keywords(group="batch")
 async def note_stale_withdrawals(
     client: NodeApi,
     batch: OutboxBatch,
@@ -303,7 +297,6 @@ async def note_stale_withdrawals(
         await in_thread(note_withdrawals, [(batch, slot)])
 
 
-@old_keywords(group="batch")
 def statement_slots(batch: OutboxBatch) -> dict[str, str]:
     """Return the slot of each of a batch's statements, by its id in hex."""
     receipt = batch.receipt() or {}
@@ -320,7 +313,6 @@ def statement_slots(batch: OutboxBatch) -> dict[str, str]:
     return slots
 
 
-@old_keywords(group="batch")
 def check_not_withdrawn(outbox: Outbox, batch: OutboxBatch, slot: str) -> None:
     """Raise BatchWithdrawn if sending the statement of `slot` could bring back something that was withdrawn."""
     if any((batch.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):

@@ -14,7 +14,6 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.base.signing import SEED_BYTES, LedgerKey
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 
@@ -27,7 +26,6 @@ A fixed nonce is safe here, because each token is random and encrypts exactly on
 """
 
 
-@old_methods(seal="encrypt")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EncryptedSigner:
     """A private signing key, encrypted with an API token.

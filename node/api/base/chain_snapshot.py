@@ -16,7 +16,6 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, cast
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.consensus.base.renamed import old_methods
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
@@ -214,7 +213,6 @@ class ChainSnapshot:
         return sealed
 
 
-@old_methods(look="quick_view")
 class SnapshotReader:
     """Runs the API's chain reads and other blocking work in thread pools. Each `Lane` has its own."""
 

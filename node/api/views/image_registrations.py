@@ -8,7 +8,6 @@ from typing import Final
 
 from facechain.consensus.audit.counting_statements import disputed_since
 from facechain.consensus.audit.not_found_reliability import Search
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.payloads import ImageBatch, Retract, Stage
@@ -258,7 +257,6 @@ def _revocation_fields(
     }
 
 
-@old_keywords(look="phash")
 def visual_matches_view(
     snapshot: ChainSnapshot, phash: bytes, *, max_distance: int, limit: int, also: Sequence[HashQuery] = ()
 ) -> JsonObject:
@@ -318,7 +316,6 @@ def search_perceptual_hashes(
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
 
-@old_keywords(look="phash")
 def search_perceptual_hash(
     snapshot: ChainSnapshot, phash: bytes, *, max_distance: int, limit: int
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from dataclasses import asdict
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.params import Genesis
 from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
@@ -147,7 +146,6 @@ def sync_view(status: RuntimeStatus) -> JsonObject:
     }
 
 
-@old_keywords(trouble="store_error")
 def store_view(store_error: StoreFailure | None) -> JsonObject:
     """Return the JSON for the store's health: `ok`, or `failing` with the reason and start time."""
     if store_error is None:

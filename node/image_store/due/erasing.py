@@ -16,7 +16,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import StateView
 from facechain.consensus.withhold_or_erase_requests import Erasure
@@ -42,7 +41,6 @@ _log = logging.getLogger(__name__)
 class Eraser:
     """A background task that deletes this node's copies of files named in erasure requests."""
 
-    @old_keywords(runner="chain_writer")
     def __init__(self, chain_writer: ChainWriter, folders: ImageFolders) -> None:
         """Subscribe to changes of the tip. Nothing is deleted until `run` is called."""
         self._chain = chain_writer.chain

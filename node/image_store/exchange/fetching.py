@@ -16,7 +16,6 @@ from heapq import nlargest
 from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
-from facechain.consensus.base.renamed import old_keywords
 from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Retract
@@ -55,7 +54,6 @@ _log = logging.getLogger(__name__)
 class ImageFetcher:
     """Fetches the registered images that this node lacks. `run` works until it is cancelled."""
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.erasing import Eraser
@@ -42,7 +41,6 @@ _SETS_VERSION = BY_TYPE[GetSetFiles].since
 class ImageExchange:
     """Serves image files to peers and fetches missing ones from them."""
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         *,

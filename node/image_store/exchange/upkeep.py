@@ -23,7 +23,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
@@ -98,7 +97,6 @@ class MissingFiles:
 class ImageUpkeep:
     """Keeps `missing_files` and `data_sets` current, and repairs the uploads. `run` works until it is cancelled."""
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self, chain_writer: ChainWriter, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
     ) -> None:

@@ -18,7 +18,6 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Final
 
-from facechain.consensus.base.renamed import old_keywords
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import PublishedSet, SetCatalogue
@@ -75,7 +74,6 @@ class SetMirror:
     `run` works until it is cancelled.
     """
 
-    @old_keywords(runner="chain_writer")
     def __init__(
         self,
         chain_writer: ChainWriter,

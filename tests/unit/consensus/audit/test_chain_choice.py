@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from facechain.consensus import _compat
 from facechain.consensus.audit.chain_choice import (
     NodeChain,
     TrustAnchors,
@@ -131,15 +130,3 @@ def test_light_client_moves_to_the_checkpoint_and_no_work_moves_it_back():
     with pytest.raises(RuleViolation, match="height 3"):
         headers("fork", client=resumed)
     assert (resumed.tip.height, resumed.hash_at(FINAL)) == (9, auditor().seen.block_hash)
-
-
-def test_released_functions_still_find_the_trust_anchor():
-    signed, own = evidence("true", 8, ADMIN), auditor()
-    assert _compat.covering_trust_anchor(signed, replace(own, block=signed.anchor.hash), None) == "block"
-    assert _compat.covering_trust_anchor(signed, own, headers("true")) == "headers"
-    for reader in (own, replace(own, seen=None)):
-        assert (
-            _compat.covering_trust_anchor(signed, reader, None),
-            _compat.newest_link(signed, reader).height,
-        ) == ("links", 8)
-    assert not any(_compat.has_trusted_checkpoints(evidence("true", 8, key), own) for key in (None, STRANGER))
