@@ -7,7 +7,8 @@ from typing import Final
 import click
 from click.shell_completion import get_completion_class
 
-from .common.options import examples
+from facechain.cli.common.options import examples
+
 from .errors import UsageError
 
 _BASH_FILES: Final = (

@@ -29,12 +29,12 @@ from facechain.client.base.errors import (
 )
 from facechain.consensus.base.exit_codes import advice_of, cause_of
 from facechain.consensus.base.steps import Command, Step, StepKind
-from facechain.media.system.command_lines import join_words
-from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
-from facechain.media.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
-from facechain.media.system.limits import Refusal, find_refusal
-from facechain.media.system.process_setup import is_in_missing_home
-from facechain.media.system.systemd import Priority, with_priority
+from facechain.system.command_lines import join_words
+from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE
+from facechain.system.install_advice import install_advice, installed_opencv, opencv_repair_advice
+from facechain.system.limits import Refusal, find_refusal
+from facechain.system.process_setup import is_in_missing_home
+from facechain.system.systemd import Priority, with_priority
 
 from .terminal_text import for_stderr, next_lines
 

@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.consensus.base.steps import Command, Step, StepKind, kind_of
-from facechain.media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
-from facechain.media.system.process_setup import (
+from facechain.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
+from facechain.system.process_setup import (
     drop_unwritable_output,
     limit_blas_threads,
     open_closed_streams,
     replace_unknown_home,
 )
-from facechain.media.system.signals import obey_sigterm_as_first_process
+from facechain.system.signals import obey_sigterm_as_first_process
 
 from .errors import ARGUMENTS, ExitCode, UsageError, advice_of, report
 from .help_pages import IS_BRIEF, use_plain_help
@@ -189,8 +189,8 @@ class LazyGroup(click.Group):
             raise UnsupportedSystemError(f"'facechain {name}'", advice=advice)
         found, command, rest = super().resolve_command(ctx, [name, *args[1:]])
         if command is not None and not ctx.resilient_parsing:
-            from .common.options import repeated_inputs
-            from .common.output import say_warning
+            from facechain.cli.common.options import repeated_inputs
+            from facechain.cli.common.output import say_warning
 
             for option in repeated_inputs(ctx, command, rest):
                 say_warning(f"{option} takes one path, so only the last one is used")

@@ -18,6 +18,9 @@ from typing import Final
 
 import click
 
+from facechain.cli.common.key_files_and_passphrases import NoKeyError, usual_key
+from facechain.cli.testnet.commands import FOLDER, join_command
+from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.client.base.default_node import default_address
 from facechain.client.base.errors import ClientError, UnreachableError
 from facechain.client.base.final_blocks import RESUME_AFTER_REPAIR, FinalBlocksLost
@@ -29,16 +32,13 @@ from facechain.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined, kind_of, steps_of
 from facechain.media.dataset.link import is_web_address
-from facechain.media.system.trial_advice import QUICK_WAY, own_server
 from facechain.node.keys.keystore import KeyNotFound, Keystore
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.node.settings.last_start import configured_api, has_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
+from facechain.system.trial_advice import QUICK_WAY, own_server
 
-from .common.key_files_and_passphrases import NoKeyError, usual_key
 from .errors import advice_of, changed_command
-from .testnet.commands import FOLDER, join_command
-from .testnet.state_file import NetworkRecord
 
 _WRITERS: Final = ("produce", "submit")
 _DEFAULT_PEERS: Final = ("localhost", "127.0.0.1", "localhost:7440", "127.0.0.1:7440")

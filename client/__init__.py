@@ -21,6 +21,54 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.data_set.auditor import verify_batch_proof, verify_data_set
+    from facechain.client.auditing.data_set.results import BatchAudit, BatchShare, DataSetAudit, LooseAudit
+    from facechain.client.auditing.image.audit import Audit
+    from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem
+    from facechain.client.auditing.image.proof_files import Proof, verify_proof
+    from facechain.client.auditing.image.regeneration_result import Reproduction
+    from facechain.client.base.checkpoint_status import Checkpoints
+    from facechain.client.base.data_set_listing import DataSetPage, ListedDataSet
+    from facechain.client.base.errors import (
+        CheckFailedError,
+        ClientError,
+        NotFoundError,
+        NoWatermarkError,
+        RefusedError,
+        UnreachableError,
+        UsageError,
+    )
+    from facechain.client.base.events import Event, ReceiptEvent, TipEvent
+    from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch, Registration
+    from facechain.client.base.links import read_link
+    from facechain.client.base.listing_responses import BatchImage, ImageStatus, RegisteredStep
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.base.node_requests import NodeBusy, NodeRefused
+    from facechain.client.base.responses import (
+        Account,
+        BlockName,
+        DailyQuota,
+        NodeStatus,
+        Proposals,
+        Receipt,
+        Roles,
+        StatementStatus,
+        Upgrades,
+    )
+    from facechain.client.base.versions import NewerVersion
+    from facechain.client.compliance.report import Compliance
+    from facechain.client.fetching.fetch import restore_batch
+    from facechain.client.fetching.results import FetchedBatch
+    from facechain.client.marking.asynchronous import AsyncMarkingClient
+    from facechain.client.marking.queue import BacklogFullError
+    from facechain.client.marking.results import ImageReceipt, MarkedImage
+    from facechain.client.marking.synchronous import MarkingClient
+    from facechain.client.submitting.planning import BatchPlan
+    from facechain.client.submitting.receipts import SubmissionReceipt
+    from facechain.client.submitting.removals.erasure import ErasureReceipt
+    from facechain.client.submitting.resending import ResumedBatch
+    from facechain.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
+    from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
     from facechain.consensus.audit.combine_registrations import Result
     from facechain.consensus.audit.verify_absence import JudgedAbsence
     from facechain.consensus.base.errors import DecodeError
@@ -33,57 +81,9 @@ if TYPE_CHECKING:
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
     from .asynchronous import AsyncNodeClient
-    from .auditing.data_set.auditor import verify_batch_proof, verify_data_set
-    from .auditing.data_set.results import BatchAudit, BatchShare, DataSetAudit, LooseAudit
-    from .auditing.image.audit import Audit
-    from .auditing.image.bulk_audit import Audited, ImageProblem
-    from .auditing.image.proof_files import Proof, verify_proof
-    from .auditing.image.regeneration_result import Reproduction
-    from .base.checkpoint_status import Checkpoints
-    from .base.data_set_listing import DataSetPage, ListedDataSet
-    from .base.errors import (
-        CheckFailedError,
-        ClientError,
-        NotFoundError,
-        NoWatermarkError,
-        RefusedError,
-        UnreachableError,
-        UsageError,
-    )
-    from .base.events import Event, ReceiptEvent, TipEvent
-    from .base.image_responses import PerceptualMatch, PerceptualSearch, Registration
-    from .base.links import read_link
-    from .base.listing_responses import BatchImage, ImageStatus, RegisteredStep
-    from .base.low_level_client import NodeApi
-    from .base.node_requests import NodeBusy, NodeRefused
-    from .base.responses import (
-        Account,
-        BlockName,
-        DailyQuota,
-        NodeStatus,
-        Proposals,
-        Receipt,
-        Roles,
-        StatementStatus,
-        Upgrades,
-    )
-    from .base.versions import NewerVersion
-    from .compliance.report import Compliance
     from .decrypting import SavedImages
     from .detecting import Detected
-    from .fetching.fetch import restore_batch
-    from .fetching.results import FetchedBatch
     from .keys import read_key, read_view_key
-    from .marking.asynchronous import AsyncMarkingClient
-    from .marking.queue import BacklogFullError
-    from .marking.results import ImageReceipt, MarkedImage
-    from .marking.synchronous import MarkingClient
-    from .submitting.planning import BatchPlan
-    from .submitting.receipts import SubmissionReceipt
-    from .submitting.removals.erasure import ErasureReceipt
-    from .submitting.resending import ResumedBatch
-    from .submitting.uploads.copy_upload import UploadedBatch, UploadedCopy
-    from .submitting.uploads.upload_result import UploadResult, UploadState
     from .synchronous import NodeClient
 
 __all__ = [

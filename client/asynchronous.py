@@ -13,62 +13,67 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
+from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
+from facechain.client.auditing.image.audit import Audit, audit_hash, audit_image, with_cut_off
+from facechain.client.auditing.image.bulk_audit import audit_each
+from facechain.client.auditing.image.bulk_inputs import each_input, read_target
+from facechain.client.auditing.image.image_reading import (
+    AuditedImage,
+    open_image,
+    read_image,
+    read_image_file,
+)
+from facechain.client.auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
+from facechain.client.auditing.trust.trust_store import TrustStore, read_network
+from facechain.client.base.api_tokens import client_for
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.default_node import address_and_data_dir, is_read_only_default
+from facechain.client.base.errors import CheckFailedError
+from facechain.client.base.events import follow
+from facechain.client.base.file_errors import reading_input
+from facechain.client.base.hash_parsing import read_digest
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_requests import persistent_for
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.removals.shared_images import LossGuard
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.statement_signing import Author
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.media.files.temporary import temporary_folder
 from facechain.node.settings.data_dir import DataDir, default_data_dir
+from facechain.system.files.temporary import temporary_folder
 
-from .auditing.data_set.results import BatchAudit, DataSetAudit
-from .auditing.image.audit import Audit, audit_hash, audit_image, with_cut_off
-from .auditing.image.bulk_audit import audit_each
-from .auditing.image.bulk_inputs import each_input, read_target
-from .auditing.image.image_reading import AuditedImage, open_image, read_image, read_image_file
-from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
-from .auditing.trust.trust_store import TrustStore, read_network
-from .base.api_tokens import client_for
-from .base.asyncio_bridge import in_thread
-from .base.default_node import address_and_data_dir, is_read_only_default
-from .base.errors import CheckFailedError
-from .base.events import follow
-from .base.file_errors import reading_input
-from .base.hash_parsing import read_digest
-from .base.low_level_client import NodeApi
-from .base.node_requests import persistent_for
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
-from .submitting.outbox.store import Outbox
-from .submitting.removals.shared_images import LossGuard
-from .submitting.request import SubmitRequest
-from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from facechain.client.auditing.data_set.auditor import Auditor
+    from facechain.client.auditing.data_set.results import BatchShare
+    from facechain.client.auditing.image.bulk_audit import Audited
+    from facechain.client.auditing.image.bulk_inputs import AuditSource
+    from facechain.client.auditing.image.proof_files import Proof
+    from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
+    from facechain.client.base.data_set_listing import DataSetPage
+    from facechain.client.base.events import Event
+    from facechain.client.base.image_responses import Registration
+    from facechain.client.base.responses import NodeStatus, StatementStatus
+    from facechain.client.compliance.report import Compliance
+    from facechain.client.fetching.results import FetchedBatch
+    from facechain.client.submitting.delivery import Progress
+    from facechain.client.submitting.planning import BatchPlan
+    from facechain.client.submitting.receipts import SubmissionReceipt
+    from facechain.client.submitting.removals.erasure import ErasureReceipt
+    from facechain.client.submitting.resending import ResumedBatch
+    from facechain.client.submitting.submitter import Submitter
+    from facechain.client.submitting.uploads.copy_upload import UploadedCopy
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.dataset.link import BatchLink
     from facechain.media.files.image_finder import LeftOut
     from facechain.media.marks.generator_model import Model
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
-    from .auditing.data_set.auditor import Auditor
-    from .auditing.data_set.results import BatchShare
-    from .auditing.image.bulk_audit import Audited
-    from .auditing.image.bulk_inputs import AuditSource
-    from .auditing.image.proof_files import Proof
-    from .auditing.trust.node_and_network import NodeAndNetwork
-    from .base.data_set_listing import DataSetPage
-    from .base.events import Event
-    from .base.image_responses import Registration
-    from .base.responses import NodeStatus, StatementStatus
-    from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages
-    from .fetching.results import FetchedBatch
-    from .submitting.delivery import Progress
-    from .submitting.planning import BatchPlan
-    from .submitting.receipts import SubmissionReceipt
-    from .submitting.removals.erasure import ErasureReceipt
-    from .submitting.resending import ResumedBatch
-    from .submitting.submitter import Submitter
-    from .submitting.uploads.copy_upload import UploadedCopy
 
 PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
@@ -241,7 +246,7 @@ class AsyncNodeClient:
         return await auditor.audit_data_set(Path(path))
 
     def _node_and_network(self) -> NodeAndNetwork:
-        from .auditing.trust.node_and_network import NodeAndNetwork
+        from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
 
         return NodeAndNetwork(
             client=self.api,
@@ -259,8 +264,8 @@ class AsyncNodeClient:
         regenerate: bool | None,
         subset: bool = False,
     ) -> Auditor:
-        from .auditing.data_set.audit_options import AuditListener
-        from .auditing.data_set.auditor import Auditor
+        from facechain.client.auditing.data_set.audit_options import AuditListener
+        from facechain.client.auditing.data_set.auditor import Auditor
 
         return Auditor(
             trust=self._node_and_network(),
@@ -349,8 +354,8 @@ class AsyncNodeClient:
         Raises:
             NotFoundError: no proof is available, or the audit failed in a way that no proof can show.
         """
-        from .auditing.data_set.batch_proofs import fetch_batch_proof
-        from .auditing.image.proof_files import fetch_proof
+        from facechain.client.auditing.data_set.batch_proofs import fetch_batch_proof
+        from facechain.client.auditing.image.proof_files import fetch_proof
 
         if isinstance(image, BatchAudit | DataSetAudit):
             audits: tuple[BatchAudit | BatchShare, ...] = (
@@ -374,7 +379,7 @@ class AsyncNodeClient:
         Raises:
             RefusedError: the node runs release 0.6.0 or earlier.
         """
-        from .base.data_set_listing import list_data_sets
+        from facechain.client.base.data_set_listing import list_data_sets
 
         return await list_data_sets(self.api, words, before=before, limit=limit)
 
@@ -418,7 +423,7 @@ class AsyncNodeClient:
             RefusedError: the batch is unpublished, withdrawn or pruned, or the folder contains unrelated
                 files.
         """
-        from .fetching.fetch import fetch_and_remember
+        from facechain.client.fetching.fetch import fetch_and_remember
 
         return await fetch_and_remember(
             self._node_and_network(),
@@ -456,9 +461,8 @@ class AsyncNodeClient:
                 package, if installed.
             originals: a folder or archive with the files as they were before marking, named as in `images`.
         """
+        from facechain.client.compliance.report import check_compliance
         from facechain.media.marks.facts.trust_lists import TrustLists
-
-        from .compliance.report import check_compliance
 
         return await check_compliance(
             self.api,
@@ -590,8 +594,8 @@ class AsyncNodeClient:
         has already used today, pass its public key as `author`. If the files would be uploaded, the images'
         hashes are also sent to the node, to check whether an earlier erasure blocks them.
         """
-        from .submitting.likely_mistakes import likely_mistakes, with_warnings
-        from .submitting.planning import plan_batch, read_request
+        from facechain.client.submitting.likely_mistakes import likely_mistakes, with_warnings
+        from facechain.client.submitting.planning import plan_batch, read_request
 
         request = SubmitRequest(
             images=images,
@@ -622,7 +626,7 @@ class AsyncNodeClient:
 
         The arguments are those of `submit`; the timeout applies to each batch.
         """
-        from .submitting.resending import resume_batches
+        from facechain.client.submitting.resending import resume_batches
 
         batches = resume_batches(self._submitter(key, timeout_seconds), wait=wait, author=key.public)
         return [batch async for batch in batches]
@@ -649,7 +653,7 @@ class AsyncNodeClient:
             NotFoundError: no batch on the node's chain has these images.
             RefusedError: the batch that contains the images does not publish its files.
         """
-        from .submitting.uploads.copy_upload import upload_copy
+        from facechain.client.submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
         request = SubmitRequest(attach=attach, register=register)
@@ -660,7 +664,7 @@ class AsyncNodeClient:
     def _submitter(
         self, key: LedgerKey, timeout_seconds: float, on_progress: Progress = lambda *_: None
     ) -> Submitter:
-        from .submitting.submitter import Submitter
+        from facechain.client.submitting.submitter import Submitter
 
         return Submitter(
             client=persistent_for(self.api, timeout_seconds),
@@ -674,7 +678,7 @@ class AsyncNodeClient:
         return Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
 
     async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:
-        from .submitting.predecessor import replaced_id
+        from facechain.client.submitting.predecessor import replaced_id
 
         return None if given is None else await replaced_id(self.api, self._outbox(), given)
 
@@ -735,7 +739,7 @@ class AsyncNodeClient:
         With `keep_attached`, only the claim that the image is AI-generated is withdrawn. Any of the author's
         batches that include the file as an attachment keep it.
         """
-        from .submitting.removals.retraction import plan_retractions, send_retractions
+        from facechain.client.submitting.removals.retraction import plan_retractions, send_retractions
 
         wanted, outbox = await in_thread(read_target, target), self._outbox()
         plan = await plan_retractions(
@@ -772,8 +776,8 @@ class AsyncNodeClient:
         A warning is logged for each of the author's other batches that would lose images. If there are such
         batches and the target has a newer version, this raises `RefusedError`, unless `force` is set.
         """
-        from .marking.manage_queued_images import queued_images
-        from .submitting.removals.erasure import erase
+        from facechain.client.marking.manage_queued_images import queued_images
+        from facechain.client.submitting.removals.erasure import erase
 
         author, wanted = self._author(key), await in_thread(read_target, target)
         queued = await in_thread(queued_images, self._outbox(), wanted)
@@ -795,7 +799,7 @@ class AsyncNodeClient:
 
         `key` must be the key that registered the batch, or an administrator's.
         """
-        from .submitting.removals.attachment_erasure import erase_attachments
+        from facechain.client.submitting.removals.attachment_erasure import erase_attachments
 
         author = self._author(key)
         return await erase_attachments(

@@ -17,6 +17,20 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    NotFoundError,
+    RefusedError,
+    UsageError,
+)
+from facechain.client.base.file_errors import reading_input
+from facechain.client.base.loggers import client_logger
+from facechain.client.base.responses import Fields
+from facechain.client.submitting.batch_parts import all_parts, registered_parts
+from facechain.client.submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts
+from facechain.client.submitting.uploads.file_upload import removed_files
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
@@ -24,27 +38,17 @@ from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import ImageBatch, ViewGrant
 from facechain.consensus.statement import Statement
-from facechain.media.files.synced import make_folders
 from facechain.media.formats.identification import format_of
-from facechain.media.system.role_advice import grant_advice
-
-from .base.asyncio_bridge import in_thread
-from .base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError, UsageError
-from .base.file_errors import reading_input
-from .base.loggers import client_logger
-from .base.responses import Fields
-from .submitting.batch_parts import all_parts, registered_parts
-from .submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts
-from .submitting.uploads.file_upload import removed_files
+from facechain.system.files.synced import make_folders
+from facechain.system.role_advice import grant_advice
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.image_records import Record
     from facechain.consensus.payloads import AnyPayload
     from facechain.consensus.statement import BatchHeader
-
-    from .base.low_level_client import NodeApi
 
 _log = client_logger(__name__)
 
@@ -513,7 +517,7 @@ async def _resolve_subject(
 
     `subject` is a batch's id, which selects all its images, or the hash or path of one image.
     """
-    from .auditing.image.image_reading import open_image
+    from facechain.client.auditing.image.image_reading import open_image
 
     if isinstance(subject, Path):
         with reading_input():

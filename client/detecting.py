@@ -13,14 +13,16 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.client.auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
+from facechain.client.auditing.trust.cut_off import cut_off_warning
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import ClientError, ExitCode, UnreachableError, UsageError
 from facechain.consensus.base.short_repr import short_repr
 
-from .auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
-from .auditing.trust.cut_off import cut_off_warning
-from .base.asyncio_bridge import in_thread
-from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
-
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.regeneration_result import Reproduction
+    from facechain.client.auditing.trust.trust_store import TrustStore
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.media.files.image_finder import LeftOut
     from facechain.media.marks.facts.trust_lists import TrustLists
     from facechain.media.verdict.combine_signals import NoLookup
@@ -28,10 +30,6 @@ if TYPE_CHECKING:
     from facechain.media.verdict.registry_search import Lookup
     from facechain.media.verdict.results import Detection
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
-
-    from .auditing.image.regeneration_result import Reproduction
-    from .auditing.trust.trust_store import TrustStore
-    from .base.low_level_client import NodeApi
 
 
 @short_repr("name", "found", "error", "regenerated")
@@ -141,11 +139,10 @@ class MarkDetector:
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
+        from facechain.client.auditing.image.comparing_on_node import UploadingRegistry
+        from facechain.client.auditing.image.remote_registry import RemoteRegistry
         from facechain.media.verdict.combine_signals import NoLookup
         from facechain.media.verdict.registry_search import look_up
-
-        from .auditing.image.comparing_on_node import UploadingRegistry
-        from .auditing.image.remote_registry import RemoteRegistry
 
         registry = (UploadingRegistry if self.upload else RemoteRegistry)(
             client=self.client,
@@ -181,9 +178,8 @@ def _each_file(
 
     For a file that cannot be read, the error takes the place of the bytes.
     """
+    from facechain.client.batch.batch_rejection import BatchRejected
     from facechain.media.files.image_finder import each_image
-
-    from .batch.batch_rejection import BatchRejected
 
     for item in given:
         if isinstance(item, bytes):

@@ -12,6 +12,15 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from facechain.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+)
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_url import without_credentials
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.params import Genesis
@@ -30,10 +39,6 @@ from facechain.node.wire.genesis_exchange import ANY_NETWORK, GenesisAnswer
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import request_genesis
 from facechain.version import find_version
-
-from .base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError, UsageError
-from .base.low_level_client import NodeApi
-from .base.node_url import without_credentials
 
 
 def obtain_genesis(config: NodeConfig, *, approves: Callable[[Genesis], bool] = lambda _: False) -> Genesis:

@@ -9,9 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
+from facechain.client.base.errors import NotFoundError, RefusedError, UsageError
 from facechain.consensus.base.exit_codes import advice_of
-
-from .base.errors import NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey

@@ -10,17 +10,18 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
+from facechain.client.base.blocking_wrapper import BlockingClient, blocking
+
 from .asynchronous import PATIENCE_SECONDS, AsyncNodeClient
-from .base.blocking_wrapper import BlockingClient, blocking
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.image.bulk_audit import Audited
+    from facechain.client.auditing.image.bulk_inputs import AuditSource
+    from facechain.client.base.events import Event
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.media.files.image_finder import LeftOut
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
-    from .auditing.image.bulk_audit import Audited
-    from .auditing.image.bulk_inputs import AuditSource
-    from .base.events import Event
-    from .base.low_level_client import NodeApi
     from .detecting import Detected
 
 ResultT = TypeVar("ResultT")

@@ -14,11 +14,12 @@ from __future__ import annotations
 import struct
 from dataclasses import dataclass, field, replace
 
+from facechain.consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256, tagged_hash
+from facechain.consensus.base.signing import LedgerKey, Purpose, verify_signature
+
 from .base import merkle
-from .base.encoding import as_array, as_bytes, as_list, pack, unpack
-from .base.errors import DecodeError
-from .base.hashing import sha256, tagged_hash
-from .base.signing import LedgerKey, Purpose, verify_signature
 from .statement import MAX_STATEMENT_BYTES, Statement
 
 HEADER_BYTES = 160

@@ -26,7 +26,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import takewhile
 
-from .base.errors import RuleViolation, Temporary
+from facechain.consensus.base.errors import RuleViolation, Temporary
+
 from .block import SealedHeader, unpack_header
 from .header_tree_node import (
     ActiveHeaders,

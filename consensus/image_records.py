@@ -12,11 +12,10 @@ import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.base.merkle import Tree, inclusion_proof, leaf_hash, root
 from facechain.consensus.base.short_repr import short_repr
-
-from .base.errors import DecodeError
-from .base.hashing import HASH_BYTES
-from .base.merkle import Tree, inclusion_proof, leaf_hash, root
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -16,13 +16,24 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.ed25519 import check_public_key, has_prime_order
+from facechain.consensus.base.encoding import (
+    U8,
+    U32,
+    U64,
+    as_array,
+    as_bytes,
+    as_list,
+    as_text,
+    as_uint,
+    pack,
+    unpack,
+)
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
+from facechain.consensus.base.signing import LedgerKey, Purpose, verify_signature
 
-from .base.ed25519 import check_public_key, has_prime_order
-from .base.encoding import U8, U32, U64, as_array, as_bytes, as_list, as_text, as_uint, pack, unpack
-from .base.errors import DecodeError
-from .base.hashing import sha256
-from .base.signing import LedgerKey, Purpose, verify_signature
 from .enums_and_permissions import Role
 from .proof_of_work import bits_to_target
 from .upgrade import FIRST_VERSION, SECOND_VERSION, THIRD_VERSION, has_v2_rules

@@ -15,8 +15,7 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol, Self, TypeAlias, TypeVar
 
-from .base import merkle
-from .base.encoding import (
+from facechain.consensus.base.encoding import (
     U8,
     U32,
     U64,
@@ -30,7 +29,9 @@ from .base.encoding import (
     split_fixed,
     unpack,
 )
-from .base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+
+from .base import merkle
 from .enums_and_permissions import Kind, Role, RoleAction, StageType
 from .image_records import RECORD_BYTES, Records
 from .reinstatement import MAX_TARGETS, TARGET_BYTES

@@ -22,10 +22,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES, tagged_hash
+from facechain.consensus.base.kv import MissingNode, Nodes
+
 from .base import merkle
-from .base.errors import DecodeError
-from .base.hashing import HASH_BYTES, tagged_hash
-from .base.kv import MissingNode, Nodes
 
 MERGE_FAN_IN: Final = 8
 """Number of sorted lists of registered pixel hashes that are merged into one at a time.

@@ -10,8 +10,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from .base.errors import DecodeError, RuleViolation
-from .base.hashing import HASH_BYTES
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.base.hashing import HASH_BYTES
 
 MAX_TARGET: Final = 2**256 - 1
 """The largest possible target, since hashes are 256-bit numbers."""

@@ -17,7 +17,8 @@ import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self
 
-from .base.errors import RuleViolation
+from facechain.consensus.base.errors import RuleViolation
+
 from .enums_and_permissions import Kind
 from .upgrade import blocks_of_days
 

@@ -14,8 +14,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
-from .base.errors import DecodeError
-from .base.hashing import sha256
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 
 _TARGET: Final = struct.Struct(">32sI")
 _HEIGHTS: Final = struct.Struct(">QQ")

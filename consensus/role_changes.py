@@ -12,8 +12,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from .base.ed25519 import has_prime_order
-from .base.errors import RuleViolation
+from facechain.consensus.base.ed25519 import has_prime_order
+from facechain.consensus.base.errors import RuleViolation
+
 from .enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
 from .payloads import KeyRotate, RoleApproval, RoleProposal
 from .reinstatement import ImageWithdrawals, Target, split_targets
@@ -23,7 +24,8 @@ from .upgrade import blocks_of_days, has_v2_rules, has_v3_rules
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from .base.kv import StateReader
+    from facechain.consensus.base.kv import StateReader
+
     from .params import Params
     from .statement import Statement
 

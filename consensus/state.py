@@ -18,12 +18,23 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.encoding import (
+    U8,
+    U64,
+    Value,
+    as_array,
+    as_bytes,
+    as_list,
+    as_uint,
+    pack,
+    unpack,
+)
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.kv import Bucket, Overlay
+
 from . import pixel_hash_index
 from .base import history_tree, merkle, sparse_merkle
-from .base.encoding import U8, U64, Value, as_array, as_bytes, as_list, as_uint, pack, unpack
-from .base.errors import DecodeError
-from .base.hashing import sha256
-from .base.kv import Bucket, Overlay
 from .enums_and_permissions import Kind, Role
 from .quota import AuthorDay
 from .reinstatement import NO_HEIGHTS, ImageWithdrawals, WithdrawalHeights
@@ -32,7 +43,7 @@ from .upgrade import Schedule
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from .base.kv import StateReader
+    from facechain.consensus.base.kv import StateReader
 
 HASH_BYTES = 32
 OPEN_END = 2**64 - 1

@@ -16,11 +16,12 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from facechain.consensus.base.ed25519 import has_prime_order
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.history_tree import node_key
+from facechain.consensus.base.kv import Bucket, Delta, Overlay
+
 from .base import merkle
-from .base.ed25519 import has_prime_order
-from .base.errors import RuleViolation
-from .base.history_tree import node_key
-from .base.kv import Bucket, Delta, Overlay
 from .block import EMPTY_BODY, NO_SEAL, Block, Header, SealedHeader
 from .enums_and_permissions import PERMISSIONS, Kind, Role, StageType
 from .params import Genesis, Params, Retarget
@@ -46,7 +47,7 @@ from .upgrade import FIRST_VERSION, Schedule, blocks_of_days, has_v2_rules, has_
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from .base.kv import StateReader
+    from facechain.consensus.base.kv import StateReader
 
 
 UPGRADE_NOTICE_DAYS = 1

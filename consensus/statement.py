@@ -14,9 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from facechain.consensus.base.short_repr import short_repr
-
-from .base.encoding import (
+from facechain.consensus.base.encoding import (
     U16,
     U32,
     U64,
@@ -29,9 +27,11 @@ from .base.encoding import (
     packed_bytes_size,
     unpack,
 )
-from .base.errors import DecodeError
-from .base.hashing import sha256, tagged_hash
-from .base.signing import LedgerKey, Purpose, verify_signature
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256, tagged_hash
+from facechain.consensus.base.short_repr import short_repr
+from facechain.consensus.base.signing import LedgerKey, Purpose, verify_signature
+
 from .enums_and_permissions import Kind
 from .payloads import MAX_PAYLOAD_BYTES, AnyPayload, decode_payload
 

@@ -16,8 +16,9 @@ from collections.abc import Container
 from dataclasses import dataclass
 from typing import Final, Self
 
-from .base.errors import ConsensusError, DecodeError
-from .base.exit_codes import ExitCode
+from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.consensus.base.exit_codes import ExitCode
+
 from .block import HEADER_VERSION
 
 FIRST_VERSION: Final = HEADER_VERSION

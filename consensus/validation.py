@@ -14,10 +14,11 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol
 
-from .base.ed25519 import check_public_key, has_prime_order
-from .base.errors import DecodeError, RuleViolation, Temporary
-from .base.hashing import sha256
-from .base.signing import Purpose, verify_signature
+from facechain.consensus.base.ed25519 import check_public_key, has_prime_order
+from facechain.consensus.base.errors import DecodeError, RuleViolation, Temporary
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import Purpose, verify_signature
+
 from .block import Body, Header, SealedHeader
 from .enums_and_permissions import SEALING_ROLE, RoleAction
 from .params import MEDIAN_TIME_SPAN, Params, Retarget
@@ -31,7 +32,8 @@ from .upgrade import SUPPORTED_VERSIONS, has_v2_rules
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
-    from .base.kv import Delta, StateReader
+    from facechain.consensus.base.kv import Delta, StateReader
+
     from .pixel_hash_index import RunSource
     from .state import RoleEntry
 

@@ -18,7 +18,7 @@ image's provenance.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from .faces.portraits import Portraits
+    from facechain.gan.faces.portraits import Portraits
 
 __all__ = ("Portraits",)
 
@@ -27,6 +27,6 @@ if not TYPE_CHECKING:  # imported on first use, because most commands need neith
     def __getattr__(name: str) -> object:
         if name != "Portraits":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from .faces.portraits import Portraits
+        from facechain.gan.faces.portraits import Portraits
 
         return Portraits

@@ -16,26 +16,26 @@ from typing import Final
 
 import numpy as np
 
-from facechain.media.files.atomic_write import write_atomically
-from facechain.media.files.synced import make_folders
+from facechain.gan.clusters.clustering import Clustering, ClusteringOptions, cluster_images
+from facechain.gan.clusters.feature_space import Floats, pixel_rows
+from facechain.gan.clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
+from facechain.gan.clusters.quality import measure_quality, rounded_score
+from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules, recorded_rules
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.metrics.extractors import FeatureNetwork
+from facechain.gan.metrics.frechet import frechet_distance
+from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, load_generator, newest_state
+from facechain.gan.model.config import TrainingConfig, override, to_json
+from facechain.gan.model.latents import derive_seed
+from facechain.gan.training.stopping import Stopping, never_stopping
+from facechain.gan.training.train_generator import TrainingRun
+from facechain.system.files.atomic_write import write_atomically
+from facechain.system.files.synced import make_folders
 
-from .clusters.clustering import Clustering, ClusteringOptions, cluster_images
-from .clusters.feature_space import Floats, pixel_rows
-from .clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
-from .clusters.quality import measure_quality, rounded_score
-from .data.datasets import FaceSet, Pixels, split_by_identity
-from .data.reading_rules import LATEST_RULES, ReadingRules, recorded_rules
 from .device import Device
 from .errors import ConfigError
-from .faces.generation import Renderer
 from .json_files import canonical_json
-from .metrics.extractors import FeatureNetwork
-from .metrics.frechet import frechet_distance
-from .model.checkpoints import CHECKPOINTS, GENERATOR_FILE, load_generator, newest_state
-from .model.config import TrainingConfig, override, to_json
-from .model.latents import derive_seed
-from .training.stopping import Stopping, never_stopping
-from .training.train_generator import TrainingRun
 
 VARIANTS: Final = {
     "as printed": (),

@@ -14,9 +14,9 @@ from typing import Any
 
 import torch
 
-from facechain.media.errors import REFUSED
-from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE, is_gpu_expected
-from facechain.media.system.resources import cpu_quota_cores
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE, is_gpu_expected
+from facechain.system.resources import cpu_quota_cores
 
 from .errors import ConfigError, GpuUnavailableError, ProducerError
 from .malloc_tuning import keep_freed_memory
@@ -33,7 +33,7 @@ _cuda_flags = RLock()
 class DeviceError(ProducerError):
     """A GPU is there, but PyTorch cannot compute on it."""
 
-    exit_code = REFUSED
+    exit_code = ExitCode.REFUSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,10 +6,10 @@ The command line prints such an error's message and ends with its exit code.
 from __future__ import annotations
 
 from facechain.consensus.base.exit_codes import ExitCode
-from facechain.media.errors import REFUSED, ExplainedError
-from facechain.media.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
-from facechain.media.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
-from facechain.media.errors import check_range as check_range  # noqa: PLC0414 - same
+from facechain.system.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
+from facechain.system.errors import ExplainedError
+from facechain.system.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
+from facechain.system.errors import check_range as check_range  # noqa: PLC0414 - same
 
 FAILED = ExitCode.FAILED
 
@@ -23,7 +23,7 @@ class GpuUnavailableError(ConfigError):
     A service exits and is restarted instead of waiting, because CUDA repeats most failures until the process ends.
     """
 
-    exit_code = REFUSED
+    exit_code = ExitCode.REFUSED
 
 
 class GpuFullError(GpuUnavailableError):
@@ -58,7 +58,7 @@ class LostProcessError(ProducerError, RuntimeError):
     It is also a RuntimeError, like the error from PyTorch that it replaces, because programs may catch that.
     """
 
-    exit_code = REFUSED
+    exit_code = ExitCode.REFUSED
 
 
 class FilterError(ProducerError):
@@ -68,7 +68,7 @@ class FilterError(ProducerError):
 class PrivacyError(ProducerError):
     """A privacy guarantee or measurement is impossible with the given data or settings."""
 
-    exit_code = REFUSED
+    exit_code = ExitCode.REFUSED
 
 
 class StageError(ProducerError):
@@ -78,7 +78,7 @@ class StageError(ProducerError):
 class ImageStoreError(ProducerError):
     """An image file cannot be written to or read from an image store, or the stored file was altered."""
 
-    exit_code = REFUSED
+    exit_code = ExitCode.REFUSED
 
 
 class BatchFolderError(ProducerError):

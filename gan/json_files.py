@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.files.atomic_write import write_file
+from facechain.system.files.atomic_write import write_file
 
 from .errors import ReportError
 

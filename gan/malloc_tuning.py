@@ -7,8 +7,8 @@ opposite setting (`node/base/malloc_tuning.py`).
 
 from __future__ import annotations
 
-from facechain.media.system.resources import KEEP_FREED_MEMORY as SETTINGS
-from facechain.media.system.resources import M_TRIM_THRESHOLD, set_malloc_options
+from facechain.system.resources import KEEP_FREED_MEMORY as SETTINGS
+from facechain.system.resources import M_TRIM_THRESHOLD, set_malloc_options
 
 M_MMAP_MAX = -4
 """The `M_` constants are parameter numbers of mallopt(3)."""

@@ -14,17 +14,16 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
+from facechain.gan.batch.description import BatchDescription
+from facechain.gan.batch.folder import Mark
+from facechain.gan.batch.producer import BatchProducer
+from facechain.gan.batch.provenance import ProduceOptions
+from facechain.gan.batch.selection import Progress
+from facechain.gan.batch.settings import ProducerSettings
+from facechain.gan.batch.source import BatchSource
+from facechain.gan.batch.unfinished_run import stopped_description
+from facechain.gan.filtering.build_release_filter import ReferenceFaces
 from facechain.media.dataset.seed_store import SeedStore
-
-from .batch.description import BatchDescription
-from .batch.folder import Mark
-from .batch.producer import BatchProducer
-from .batch.provenance import ProduceOptions
-from .batch.selection import Progress
-from .batch.settings import ProducerSettings
-from .batch.source import BatchSource
-from .batch.unfinished_run import stopped_description
-from .filtering.build_release_filter import ReferenceFaces
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,9 +88,10 @@ class ProducerSetup(ProducerSettings):
 
         The function also saves the predictions in that folder.
         """
+        from facechain.gan.expression.annotate_batch_folder import annotate_batch
+        from facechain.gan.expression.checkpoints import load_classifier
+
         from .device import open_device
-        from .expression.annotate_batch_folder import annotate_batch
-        from .expression.checkpoints import load_classifier
 
         classifier = load_classifier(None)
         device = open_device("cpu" if self.is_on_ray else self.device, bf16=False)

@@ -26,7 +26,7 @@ from facechain.consensus.payloads import (
     MAX_VALUE_BYTES,
 )
 from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.files.atomic_write import write_atomically
+from facechain.system.files.atomic_write import write_atomically
 
 from .errors import StageError
 from .json_files import DOCUMENT_BYTES_MAX, canonical_json, read_bounded

@@ -26,10 +26,13 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.consensus.base.steps import Step
-
-from .errors import ConfigError, MissingPackageError
-from .system.gpus import has_cuda_driver
-from .system.install_advice import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_advice
+from facechain.system.errors import ConfigError, MissingPackageError
+from facechain.system.gpus import has_cuda_driver
+from facechain.system.install_advice import (
+    ONNX_RUNTIME_GPU,
+    installed_onnx_runtimes,
+    onnx_runtime_repair_advice,
+)
 
 Floats = NDArray[np.float32]
 

@@ -20,13 +20,13 @@ from facechain.media.built_in_generators import (
     PORTRAITS,
     built_in_generator,
 )
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.recipe import CannotRegenerate, PortraitRecipe
+from facechain.system.errors import MissingPackageError
+from facechain.system.processes import process_wide_lock
 
-from .errors import MissingPackageError
 from .onnx_network import OnnxNetwork
-from .pixels.pixel_hashing import Pixels
-from .portraits.codes import portrait_codes
-from .portraits.recipe import CannotRegenerate, PortraitRecipe
-from .system.processes import process_wide_lock
 
 IMAGES_PER_CALL: Final = 4
 """Four images in one call of the network save a tenth of its time. Each costs memory on every core."""

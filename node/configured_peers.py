@@ -6,13 +6,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from facechain.consensus.base.exit_codes import ReportedError
-
-from .maintenance.lost_blocks import UNREADABLE, reading_store
-from .peers.rules.address_entry import AddressEntry
-from .settings.config import load_config
-from .settings.data_dir import DataDir
-from .settings.last_start import had_peers
-from .store.schema import Table
+from facechain.node.maintenance.lost_blocks import UNREADABLE, reading_store
+from facechain.node.peers.rules.address_entry import AddressEntry
+from facechain.node.settings.config import load_config
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.last_start import had_peers
+from facechain.node.store.schema import Table
 
 
 def has_configured_peers(layout: DataDir, environment: Mapping[str, str]) -> bool:

@@ -14,44 +14,43 @@ from typing import Final, Self, cast
 from aiohttp import web
 
 from facechain.consensus.base.exit_codes import CodedError
-
-from .api.base.c2pa_manifest_index import ManifestIndex
-from .api.base.chain_snapshot import SnapshotReader
-from .api.base.head_limit import HeadLimitedConnection
-from .api.base.image_file_storage import ImageFileStore
-from .api.base.limits import SHUTDOWN_SECONDS
-from .api.base.node_interface import NodePort
-from .api.handlers import faces
-from .api.handlers.face_files import FaceFiles
-from .api.handlers.metrics import Metrics
-from .api.handlers.server_config_and_context import CONTEXT, ApiConfig, ApiContext, context_of
-from .api.handlers.unread_bodies import discard_unread_body
-from .api.indexing import keep_indexing
-from .api.middleware import answer
-from .api.openapi import PATH as OPENAPI_PATH
-from .api.openapi import openapi_document
-from .api.routes import ROUTES
-from .api.s3_monitor import maintain_bucket
-from .api.upload_cleanup import sweep_uploads
-from .api.views.face_choice import FaceChooser
-from .explorer.page_helpers import not_found_as_page
-from .explorer.pages import add_pages
-from .explorer.statement_page import LABELS
-from .explorer.thumbnails import THUMBNAILS
-from .image_store.due.regenerated_portraits import RegeneratedPortraits
-from .image_store.due.unservable_files import WithheldFiles
-from .image_store.storage.operator_hidden import HiddenImages
-from .proofs.absence import AbsenceProver
-from .proofs.checkpoint_chain import LinkProver
-from .proofs.proof_file_builder import ProofFiles
-from .wire.address_groups import host_and_port
-from .wire.limits import (
+from facechain.node.api.base.c2pa_manifest_index import ManifestIndex
+from facechain.node.api.base.chain_snapshot import SnapshotReader
+from facechain.node.api.base.head_limit import HeadLimitedConnection
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.limits import SHUTDOWN_SECONDS
+from facechain.node.api.base.node_interface import NodePort
+from facechain.node.api.handlers import faces
+from facechain.node.api.handlers.face_files import FaceFiles
+from facechain.node.api.handlers.metrics import Metrics
+from facechain.node.api.handlers.server_config_and_context import CONTEXT, ApiConfig, ApiContext, context_of
+from facechain.node.api.handlers.unread_bodies import discard_unread_body
+from facechain.node.api.indexing import keep_indexing
+from facechain.node.api.middleware import answer
+from facechain.node.api.openapi import PATH as OPENAPI_PATH
+from facechain.node.api.openapi import openapi_document
+from facechain.node.api.routes import ROUTES
+from facechain.node.api.s3_monitor import maintain_bucket
+from facechain.node.api.upload_cleanup import sweep_uploads
+from facechain.node.api.views.face_choice import FaceChooser
+from facechain.node.explorer.page_helpers import not_found_as_page
+from facechain.node.explorer.pages import add_pages
+from facechain.node.explorer.statement_page import LABELS
+from facechain.node.explorer.thumbnails import THUMBNAILS
+from facechain.node.image_store.due.regenerated_portraits import RegeneratedPortraits
+from facechain.node.image_store.due.unservable_files import WithheldFiles
+from facechain.node.image_store.storage.operator_hidden import HiddenImages
+from facechain.node.proofs.absence import AbsenceProver
+from facechain.node.proofs.checkpoint_chain import LinkProver
+from facechain.node.proofs.proof_file_builder import ProofFiles
+from facechain.node.wire.address_groups import host_and_port
+from facechain.node.wire.limits import (
     MAX_API_FIELD_BYTES,
     MAX_HTTP_BODY_BYTES,
     MAX_HTTP_HEADERS,
     MAX_HTTP_LINE_BYTES,
 )
-from .wire.listening import open_socket
+from facechain.node.wire.listening import open_socket
 
 BACKLOG: Final = 128
 MISSING_OBJECTS: Final = "/v1/objects/missing"

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from aiohttp.http_exceptions import HttpProcessingError
 
-from facechain.media.system.systemd import Priority, with_priority
+from facechain.system.systemd import Priority, with_priority
 
 LOG_FILE_BYTES_MAX = 16 * 2**20
 LOG_FILES_KEPT = 4

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from facechain.consensus.base.steps import Command, Plan, Step
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 
 class Notice(str):  # noqa: SLOT000 - a subclass of str cannot have slots with values

@@ -17,20 +17,20 @@ from functools import partial
 from pathlib import Path
 
 from facechain.consensus.params import Genesis
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.system.signals import call_on_signals, posix_signal
-from facechain.media.system.systemd import notify_ready
+from facechain.node.api.base.marking_interface import MarkingPort
+from facechain.node.api.base.node_interface import Registrar, WitnessPort
+from facechain.node.base.connection_garbage import CONNECTION_GARBAGE
+from facechain.node.base.interpreter_tuning import tune_interpreter
+from facechain.node.base.malloc_tuning import tune_malloc
+from facechain.node.base.open_file_limit import raise_limit
+from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.last_start import note_start
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.signals import call_on_signals, posix_signal
+from facechain.system.systemd import notify_ready
 
-from .api.base.marking_interface import MarkingPort
-from .api.base.node_interface import Registrar, WitnessPort
-from .base.connection_garbage import CONNECTION_GARBAGE
-from .base.interpreter_tuning import tune_interpreter
-from .base.malloc_tuning import tune_malloc
-from .base.open_file_limit import raise_limit
 from .node_logs import reopen_log_files
 from .service import ListenAddresses, Node, NodeKeys
-from .settings.config import NodeConfig
-from .settings.last_start import note_start
 
 RUN_FILE = "node.json"
 

@@ -24,53 +24,59 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS
 from facechain.media.marks.facts.trust_lists import load_trust_lists
+from facechain.node.api.auth.admin_access import AdminAccess
+from facechain.node.api.auth.named_tokens import Tokens
+from facechain.node.api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
+from facechain.node.api.base.marking_interface import MarkingPort
+from facechain.node.api.base.node_interface import (
+    PeerInfo,
+    Registrar,
+    RuntimeStatus,
+    StoreFailure,
+    WitnessPort,
+)
+from facechain.node.api.base.sign_detection_results import ResultSigner
+from facechain.node.api.handlers.server_config_and_context import ApiConfig
+from facechain.node.base.clock_health import WATCH_SECONDS, ClockHealth, ClockTrouble
+from facechain.node.base.clocks import monotonic_ms
+from facechain.node.base.open_file_limit import api_connections_max
+from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
+from facechain.node.chain.block_template import Template
+from facechain.node.chain.chain_writer import ChainWriter
+from facechain.node.chain.final_block import FinalBlockRecord, FinalBlockWatch, LostBlock
+from facechain.node.chain.protocol_version_watch import VersionWatch
+from facechain.node.chain.reorg_watch import ReorgWatch
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.index.removals import DECISIONS, is_removal, is_revocation_in_force
+from facechain.node.index.role_holders import producers_at
+from facechain.node.maintenance.backups.loss_plan import plan_for_loss
+from facechain.node.mining.backends import backend_from_setting
+from facechain.node.mining.catch_up import CatchUp, PeerProgress
+from facechain.node.mining.controller import MinerController, MiningSituation, mining_situation
+from facechain.node.mining.pacing import CONFIRMING_BLOCKS, needs_pacing
+from facechain.node.mining.recent_peers import RecentPeers
+from facechain.node.mining.staggered_start import has_mined_recent_blocks
+from facechain.node.mining.worker_pool import MiningWorkerPool
+from facechain.node.peers.networking_service import NetworkingService
+from facechain.node.peers.operator_commands import PeerAdmin
+from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.exposure import open_port_warning, who_gets_files
+from facechain.node.settings.last_start import note_mirror
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
+from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Store
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.sync.equivocation import Equivocations
+from facechain.node.sync.sync_progress import BlockRate
+from facechain.node.wire.address_groups import host_and_port
+from facechain.node.wire.handshake import PROTOCOL_VERSIONS, LocalNode
+from facechain.node.wire.tls import CERTIFICATE_FILE
 from facechain.version import find_version
 
-from .api.auth.admin_access import AdminAccess
-from .api.auth.named_tokens import Tokens
-from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
-from .api.base.marking_interface import MarkingPort
-from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreFailure, WitnessPort
-from .api.base.sign_detection_results import ResultSigner
-from .api.handlers.server_config_and_context import ApiConfig
-from .base.clock_health import WATCH_SECONDS, ClockHealth, ClockTrouble
-from .base.clocks import monotonic_ms
-from .base.open_file_limit import api_connections_max
-from .chain.active_chain import ActiveChain, ChainPolicy
-from .chain.block_template import Template
-from .chain.chain_writer import ChainWriter
-from .chain.final_block import FinalBlockRecord, FinalBlockWatch, LostBlock
-from .chain.protocol_version_watch import VersionWatch
-from .chain.reorg_watch import ReorgWatch
-from .chain.tip_change_types import ChainUpdate
 from .http_server import ApiServer
-from .index.lazy_block import blocks_in_memory
-from .index.removals import DECISIONS, is_removal, is_revocation_in_force
-from .index.role_holders import producers_at
-from .maintenance.backups.loss_plan import plan_for_loss
 from .mempool import Drop, Mempool, Submission
-from .mining.backends import backend_from_setting
-from .mining.catch_up import CatchUp, PeerProgress
-from .mining.controller import MinerController, MiningSituation, mining_situation
-from .mining.pacing import CONFIRMING_BLOCKS, needs_pacing
-from .mining.recent_peers import RecentPeers
-from .mining.staggered_start import has_mined_recent_blocks
-from .mining.worker_pool import MiningWorkerPool
-from .peers.networking_service import NetworkingService
-from .peers.operator_commands import PeerAdmin
-from .settings.config import NodeConfig
-from .settings.exposure import open_port_warning, who_gets_files
-from .settings.last_start import note_mirror
-from .settings.value_types import Endpoint
-from .store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
-from .store.errors import StoreError
-from .store.interface import Store
-from .store.lmdb_store import LmdbStore
-from .sync.equivocation import Equivocations
-from .sync.sync_progress import BlockRate
-from .wire.address_groups import host_and_port
-from .wire.handshake import PROTOCOL_VERSIONS, LocalNode
-from .wire.tls import CERTIFICATE_FILE
 
 RATE_WINDOW_SECONDS = 10.0
 """The period over which the reported rate of blocks per second is averaged."""

@@ -44,6 +44,7 @@ _PACKAGED: Final = (
     "media",
     "node",
     "pyproject.toml",
+    "system",
 )
 _COMMITS_READ: Final = 500
 """How many commits are read to count those made in the same second. Git cannot make this many in a second."""

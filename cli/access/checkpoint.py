@@ -25,9 +25,9 @@ from facechain.cli.common.submit_statement import Signing, report_decision, repo
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.cli.terminal_text import next_lines
 from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
-from facechain.media.system.signals import call_on_signals
-from facechain.media.system.systemd import notify_ready
 from facechain.node.settings.data_dir import known_network
+from facechain.system.signals import call_on_signals
+from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
     from facechain.client.base.checkpoint_status import Checkpoints, EndorsedBlock

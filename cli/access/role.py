@@ -31,7 +31,7 @@ from facechain.client.auditing.trust.trust_store import TrustStore
 from facechain.client.submitting.confusable_key_names import role_for_name
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
-from facechain.media.files.synced import sync_output
+from facechain.system.files.synced import sync_output
 
 from .decisions import checked, submit_all
 from .stolen_key import describe_reinstatement, revoke_stolen, trace

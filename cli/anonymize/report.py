@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from facechain.media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
-    from facechain.media.files.s3_folders import S3Path
+    from facechain.system.files.s3_folders import S3Path
 
 OPTIONS: Final = {
     "replace": "--no-replace",
@@ -25,7 +25,7 @@ OPTIONS: Final = {
 
 def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool) -> None:
     """Print the results and warnings of anonymising photographs. If any failed, raise the first one's error."""
-    from facechain.media.files.s3_folders import location_of
+    from facechain.system.files.s3_folders import location_of
 
     content = {
         "images": [_file_json(file) for file in report.files],

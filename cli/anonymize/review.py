@@ -16,10 +16,10 @@ from facechain.cli.common.options import Command, file_option
 from facechain.cli.common.output import say, say_left_out, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.submit_image_batch import bars
-from facechain.media.errors import ConfigError
-from facechain.media.system.platforms import HAS_BUILT_IN_DESKTOP
-from facechain.media.system.signals import INTERRUPTS, call_on_signals
 from facechain.node.settings.data_dir import PRIVATE_MODE
+from facechain.system.errors import ConfigError
+from facechain.system.platforms import HAS_BUILT_IN_DESKTOP
+from facechain.system.signals import INTERRUPTS, call_on_signals
 
 if TYPE_CHECKING:
     from facechain.cli.common.ray_options import EngineOptions
@@ -97,7 +97,7 @@ def _review_folder(
     existing one is returned. If it cannot be used, that is an error with `is_needed`, and gives None without.
     """
     from facechain.media.anonymization.review.review_folder import ReviewFolder, review_folder_for
-    from facechain.media.files.s3_folders import location_of
+    from facechain.system.files.s3_folders import location_of
 
     target = location_of(out)
     folder = ReviewFolder(review_folder_for(target, data_dir.root / "reviews"), decisions)

@@ -17,8 +17,8 @@ import click
 
 from facechain.cli.errors import UsageError
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.command_lines import split_words
 from facechain.node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
+from facechain.system.command_lines import split_words
 
 from .options import add_options, bundle_options, file_option, list_option
 

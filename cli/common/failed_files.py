@@ -8,7 +8,7 @@ from typing import Any
 from facechain.cli.errors import UsageError
 from facechain.client.base.errors import ClientError
 from facechain.consensus.base.exit_codes import advice_of
-from facechain.media.errors import ExplainedError
+from facechain.system.errors import ExplainedError
 
 from .output import say_error
 

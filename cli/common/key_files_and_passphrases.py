@@ -19,8 +19,8 @@ import click
 from facechain.cli.errors import UsageError, changed_command
 from facechain.client.base.hash_parsing import parse_hash
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.systemd import unit_of_credential
-from facechain.media.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
+from facechain.system.systemd import unit_of_credential
+from facechain.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 
 from .hexadecimal import read_hash
 from .output import say_detail, say_warning
@@ -282,9 +282,9 @@ def _is_key_name(data_dir: DataDir, text: str) -> bool:
 
 def _public_key_in(name: str) -> bytes | None:
     """Read a public key in hex, PEM or DER from the file `name`. Return None if there is no such file or key."""
-    from facechain.media.files.text_decoding import decode_text
     from facechain.node.keys.external_signer_key import parse_public_key
     from facechain.node.keys.keystore import MAX_FILE_BYTES
+    from facechain.system.files.text_decoding import decode_text
 
     content = b""
     with suppress(OSError, RuntimeError):

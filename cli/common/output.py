@@ -19,7 +19,7 @@ from facechain.cli.terminal_text import (
     next_lines,
     wrapped,
 )
-from facechain.media.system.systemd import Priority, with_priority
+from facechain.system.systemd import Priority, with_priority
 
 if TYPE_CHECKING:
     from facechain.media.files.image_finder import LeftOut

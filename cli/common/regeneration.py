@@ -18,8 +18,8 @@ from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.consensus.audit.model_terms import generation_details
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
+from facechain.system.install_advice import install_advice
 
 from .generator_choice import generator_name_options, named_generator
 from .generator_options import device_option

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause
-from facechain.media.files.synced import sync_output
 from facechain.media.verdict.sentence_formatting import sentence
+from facechain.system.files.synced import sync_output
 
 from .output import say
 from .trusted_network import node_client

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from typing import Final
 
 from facechain.cli.errors import ExitCode
-from facechain.media.system.signals import JOB_WARNINGS
+from facechain.system.signals import JOB_WARNINGS
 
 from .output import say
 

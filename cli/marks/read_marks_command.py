@@ -16,8 +16,8 @@ from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.output_formatting.marks import marks_lines
 from facechain.consensus.base.steps import Command, Plan, Step
-from facechain.media.system.command_lines import join_words
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
+from facechain.system.command_lines import join_words
 
 from .read_marks_in_folder import ReadResult, read_many
 
@@ -54,8 +54,8 @@ def read(
 
     Exit codes: 0 the marks are valid, 1 the file has none, 2 they are invalid or the image was changed.
     """
-    from facechain.media.files.file_sources import read_path
     from facechain.media.files.image_finder import is_folder_or_archive
+    from facechain.system.files.file_sources import read_path
 
     if others := click.get_current_context().args:
         paths = [str(image), *others]

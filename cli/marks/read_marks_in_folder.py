@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from facechain.cli.common.output import say, say_left_out, show, show_fitted
 from facechain.cli.errors import ExitCode
-from facechain.media.errors import ExplainedError
+from facechain.system.errors import ExplainedError
 
 RESULTS: Final = {
     ExitCode.OK: "marked",

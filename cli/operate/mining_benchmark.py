@@ -10,7 +10,7 @@ import click
 
 from facechain.cli.common.options import examples, json_option
 from facechain.cli.common.output import columns, emit
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 if TYPE_CHECKING:
     from facechain.node.mining.backends import MiningBackend

@@ -20,8 +20,8 @@ from facechain.cli.common.questions import can_ask, confirm
 from facechain.cli.errors import RefusedError, UsageError, changed_command, describe
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.command_lines import join_words
 from facechain.node.base.interpreter_tuning import tuned_interpreter
+from facechain.system.command_lines import join_words
 
 from .api_token_commands import token
 from .hidden_images import picture

@@ -36,8 +36,6 @@ from facechain.client.witnessing.lost_votes import (
 from facechain.client.witnessing.vote_file import FOLDER
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.files.synced import sync_files
 from facechain.node.chain.final_block import LostBlock
 from facechain.node.index.block_store import operator_refusals
 from facechain.node.index.chain_index import ChainReader
@@ -61,6 +59,8 @@ from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.last_start import belongs_to_node, running_api
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME
 from facechain.node.store.interface import Reader
+from facechain.system.files.atomic_write import sync_folder
+from facechain.system.files.synced import sync_files
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -48,17 +48,7 @@ from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.errors import CertificateError, SigningError, WatermarkSizeError
-from facechain.media.files.temporary import temporary_folder
-from facechain.media.files.zip_archive import (
-    ARCHIVE_STARTS,
-    ARCHIVE_SUFFIX,
-    ArchiveUnreadable,
-    is_archive_name,
-    list_members,
-    open_zip,
-)
 from facechain.media.option_advice import spelled_for
-from facechain.media.system.install_advice import install_advice
 from facechain.node.api.base.error_responses import RULE_STATUS, ApiProblem
 from facechain.node.api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from facechain.node.api.base.marking_interface import MarkingStatus
@@ -66,6 +56,16 @@ from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.keys.external_signer_key import KeySigningError
 from facechain.node.keys.owner_only_files import UnsafePermissions
 from facechain.node.settings.signing_certificates import CertificateWatch, certificate_files
+from facechain.system.files.temporary import temporary_folder
+from facechain.system.files.zip_archive import (
+    ARCHIVE_STARTS,
+    ARCHIVE_SUFFIX,
+    ArchiveUnreadable,
+    is_archive_name,
+    list_members,
+    open_zip,
+)
+from facechain.system.install_advice import install_advice
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.client.auditing.image.image_reading import read_image_file
 from facechain.client.base.hash_parsing import hash_unless_file
-from facechain.media.errors import FileRejected
 from facechain.media.pixels.pixel_hashing import file_hash
+from facechain.system.errors import FileRejected
 
 from .audit_file_reader import read_audit_file
 from .bulk_audit_lines import (

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.client.base.errors import ExitCode
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.media.files.image_finder import SHOWN_MAX
-from facechain.media.files.spreadsheet_cells import without_formula
+from facechain.system.files.spreadsheet_cells import without_formula
 
 from .answer import first_word
 from .audit import audit_json, headline, reproduction_note, terminal_headline

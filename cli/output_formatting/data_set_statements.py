@@ -13,9 +13,9 @@ from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import date_text
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
-from facechain.media.files.file_names import SYSTEM_FOLDER_NAMES, is_junk_file
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
+from facechain.system.files.file_names import SYSTEM_FOLDER_NAMES, is_junk_file
 
 from .answer import ONLY_A_CLAIM, Row, offline_line
 from .audit import claims_seed

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from facechain.cli.common.output import plain
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.steps import Command, Step, StepKind
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 from .answer import FROM_LINK, USUAL_STEPS, Answer, Row
 from .registration_rows import privacy_cautions, registration_rows

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.cli.common.output import columns, facts, plain
 from facechain.client.base.links import is_local_link
 from facechain.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
-from facechain.media.system.command_lines import quote_url
+from facechain.system.command_lines import quote_url
 
 from .short_texts import author_text, images_text
 

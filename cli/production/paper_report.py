@@ -92,7 +92,7 @@ def report(
     from facechain.gan.report.collect import Sources, find_run, gather
     from facechain.gan.report.missing_parts import first_command_of
     from facechain.gan.report.page import render
-    from facechain.media.files.atomic_write import write_atomically
+    from facechain.system.files.atomic_write import write_atomically
 
     run = find_run(run)
     if out is None and DEFAULT_OUT.exists():

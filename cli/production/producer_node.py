@@ -29,7 +29,7 @@ from facechain.cli.errors import (
 )
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.media.system.systemd import notify_ready
+from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
     from facechain.client.submitting.likely_mistakes import LikelyMistake

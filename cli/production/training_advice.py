@@ -15,8 +15,8 @@ from facechain.cli.common.options import is_default
 from facechain.cli.errors import RefusedError, changed_command
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
-from facechain.media.system.command_lines import join_words
-from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
+from facechain.system.command_lines import join_words
+from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -24,8 +24,8 @@ from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.media.system.install_advice import install_advice
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
+from facechain.system.install_advice import install_advice
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.trust_lists import TrustLists

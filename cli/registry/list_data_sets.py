@@ -13,7 +13,7 @@ from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.output_formatting.data_set_list import data_set_lines, data_set_paragraphs, fetch_argument
 from facechain.client.base.node_url import without_credentials
 from facechain.media.dataset.link import is_web_address
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir

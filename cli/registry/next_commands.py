@@ -15,7 +15,7 @@ from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.client.base.node_url import base_url, without_credentials
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import BatchLink
-from facechain.media.system.command_lines import in_turn, join_words
+from facechain.system.command_lines import in_turn, join_words
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_audit import Audited

@@ -18,9 +18,9 @@ from facechain.cli.common.output import columns, emit, say, say_warning
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.processes import ProcessId
 from facechain.node.settings.data_dir import default_data_dir
 from facechain.node.settings.value_types import Endpoint
+from facechain.system.processes import ProcessId
 
 from . import face_producer, status_tables
 from .control_nodes import ANY_PORT, WITNESS, TrialNetwork

@@ -20,8 +20,8 @@ from typing import Any, Final
 
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.system.processes import ProcessId, wait_for_end
-from facechain.media.system.signals import posix_signal
+from facechain.system.processes import ProcessId, wait_for_end
+from facechain.system.signals import posix_signal
 
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
 from .face_producer import has_finished, producer_arguments

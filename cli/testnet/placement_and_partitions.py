@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final, Protocol
 
 from facechain.cli.errors import UnreachableError
-from facechain.media.system.platforms import IS_LINUX
+from facechain.system.platforms import IS_LINUX
 
 from .state_file import NetworkRecord, NodeRecord
 

@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from facechain.media.system.processes import ENDED_STATES, START_TIME_FIELD, ProcessId, wait_for_end  # noqa: F401 - released under this path
-from facechain.media.system.signals import INTERRUPTS
+from facechain.system.processes import ENDED_STATES, START_TIME_FIELD, ProcessId, wait_for_end  # noqa: F401 - released under this path
+from facechain.system.signals import INTERRUPTS
 
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 """The folder from which `facechain` was imported. It is put on the PYTHONPATH of child processes."""

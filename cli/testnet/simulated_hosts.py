@@ -26,9 +26,9 @@ from pathlib import Path
 from typing import Final, Self
 
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
-from facechain.media.files.locks import FOLDER_FLAGS, acquire
-from facechain.media.system.platforms import IS_LINUX
-from facechain.media.system.users import is_root
+from facechain.system.files.locks import FOLDER_FLAGS, acquire
+from facechain.system.platforms import IS_LINUX
+from facechain.system.users import is_root
 
 PROGRAMS: Final[Mapping[str, str]] = {
     "ip": "iproute2",

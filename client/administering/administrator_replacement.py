@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined
 from facechain.consensus.enums_and_permissions import Role
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -29,9 +29,9 @@ from facechain.consensus.reinstatement import Target, split_targets
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG, Erasure
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
-from facechain.media.system.command_lines import join_words
 from facechain.node.keys.keystore import Keystore
 from facechain.node.repair_advice import command_in
+from facechain.system.command_lines import join_words
 
 from .role_checks import equal_open_proposal
 

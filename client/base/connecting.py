@@ -41,7 +41,7 @@ class Connector:
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
-        from facechain.media.system.authorities import client_context
+        from facechain.system.authorities import client_context
 
         return client_context()
 

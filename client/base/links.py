@@ -14,7 +14,7 @@ from facechain.media.dataset.link import (
     parse_link,
     usable_mirrors,
 )
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, hash_fault, parse_hash, parse_short_id

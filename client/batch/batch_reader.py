@@ -30,8 +30,8 @@ from facechain.media.dataset.layout import (
     find_batches,
 )
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES, origin_of_source
-from facechain.media.files.file_sources import Source, SubSource
 from facechain.media.watermark.registration_code import NUMBERING_FILE
+from facechain.system.files.file_sources import Source, SubSource
 
 from .batch_fields import BatchFields
 from .batch_rejection import BatchRejected

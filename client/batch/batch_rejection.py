@@ -1,4 +1,4 @@
-"""Defines `BatchRejected`, and versions of the folder and zip readers of `media.files` that raise it."""
+"""Defines `BatchRejected`, and versions of the folder and zip readers of `system.files` and `media.files` that raise it."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import IO
 
 from facechain.client.base.errors import UsageError
-from facechain.consensus.base.exit_codes import truncate
-from facechain.media.errors import GOT_CHARACTERS_MAX, FileRejected
-from facechain.media.files import file_sources
-from facechain.media.files.zip_archive import ArchiveUnreadable, open_zip
+from facechain.consensus.base.exit_codes import GOT_CHARACTERS_MAX, truncate
+from facechain.system.errors import FileRejected
+from facechain.system.files import file_sources
+from facechain.system.files.zip_archive import ArchiveUnreadable, open_zip
 
 
 class BatchRejected(UsageError, FileRejected):  # UsageError's attributes and message win

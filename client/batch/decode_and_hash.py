@@ -7,13 +7,13 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from facechain.media.files.file_sources import Source
 from facechain.media.pixels.frames import is_large
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from facechain.media.pixels.plain_images import hash_plain_images
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
-from facechain.media.system.processes import process_wide_lock
+from facechain.system.files.file_sources import Source
+from facechain.system.processes import process_wide_lock
 
 from .batch_rejection import BatchRejected
 from .watermark_reading import (

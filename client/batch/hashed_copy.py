@@ -18,11 +18,11 @@ from facechain.media.dataset.attachments import RecordedFile, pieces_of
 from facechain.media.dataset.file_list import ListedFile, encode_list
 from facechain.media.dataset.layout import REGISTRATION_FILE
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_sources import HEAD_BYTES, FolderSource, Source, ZipSource
 from facechain.media.files.image_finder import is_folder_or_archive, is_image
 from facechain.media.files.listed_paths import OWN_REGISTRATION, is_own_name
 from facechain.media.formats.identification import format_of
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_sources import HEAD_BYTES, FolderSource, Source, ZipSource
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import examine_names

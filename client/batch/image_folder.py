@@ -14,12 +14,12 @@ from typing import Final
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, joined
 from facechain.media.dataset.image_groups import group_images
-from facechain.media.files.file_sources import COPY_WITHOUT_LINKS, LINK, Source
 from facechain.media.files.image_finder import split_images
 from facechain.media.files.listed_paths import paths_matching
 from facechain.media.files.nested_archives import NestedSource
 from facechain.media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
+from facechain.system.files.file_sources import COPY_WITHOUT_LINKS, LINK, Source
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from facechain.media.files.file_sources import HEAD_BYTES, read_path
 from facechain.media.pixels.pixel_hashing import MAX_FILE_BYTES
+from facechain.system.files.file_sources import HEAD_BYTES, read_path
 
 from .batch_rejection import BatchRejected
 

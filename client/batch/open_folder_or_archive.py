@@ -7,11 +7,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.file_sources import HEAD_BYTES, Source
 from facechain.media.files.image_finder import is_folder_or_archive
 from facechain.media.files.nested_archives import open_container
-from facechain.media.files.unreadable_forms import SPLIT_ZIP, why_unreadable
 from facechain.media.formats.identification import describe_bytes, describe_non_image, format_of
+from facechain.system.files.file_sources import HEAD_BYTES, Source
+from facechain.system.files.unreadable_forms import SPLIT_ZIP, why_unreadable
 
 from .batch_rejection import BatchRejected
 from .image_list_as_folder import ListedImages

@@ -17,10 +17,10 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final
 
-from facechain.media.files.file_sources import FolderSource, Source
 from facechain.media.formats.identification import PNG
 from facechain.media.pixels.png_batch_decoder import MANY_SIDE_PIXELS_MAX
-from facechain.media.system.resources import usable_cores
+from facechain.system.files.file_sources import FolderSource, Source
+from facechain.system.resources import usable_cores
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names

@@ -17,9 +17,6 @@ from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedF
 from facechain.media.dataset.layout import STAGE_FILE, find_batches
 from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, revealed_digests
 from facechain.media.dataset.shards import ShardForm
-from facechain.media.errors import FileRejected, MissingPackageError
-from facechain.media.files.file_names import is_system_file
-from facechain.media.files.file_sources import FolderSource, Source, ZipSource, check_size, unreadable
 from facechain.media.files.image_finder import is_folder_or_archive, is_image, join_names
 from facechain.media.files.listed_paths import (
     clashing,
@@ -29,8 +26,12 @@ from facechain.media.files.listed_paths import (
     why_unsafe,
     with_folders,
 )
-from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
+from facechain.media.formats.identification import format_of
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.system.errors import FileRejected, MissingPackageError
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_names import is_system_file
+from facechain.system.files.file_sources import FolderSource, Source, ZipSource, check_size, unreadable
 
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive

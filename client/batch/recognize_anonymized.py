@@ -30,8 +30,8 @@ from facechain.media.anonymization.anonymization_json import (
     AnonymizationRecord,
 )
 from facechain.media.files.file_origin import anonymization_record_above
-from facechain.media.files.file_sources import Source, read_path
 from facechain.media.marks.generator_model import Model
+from facechain.system.files.file_sources import Source, read_path
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts

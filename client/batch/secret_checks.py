@@ -9,8 +9,8 @@ from itertools import chain, repeat
 
 from facechain.media.dataset.secret_files import START_BYTES, SecretSearch
 from facechain.media.files.file_origin import may_be_sheet
-from facechain.media.files.file_sources import Source
 from facechain.media.files.image_finder import join_names
+from facechain.system.files.file_sources import Source
 
 from .batch_reader import BatchFolder
 from .batch_rejection import BatchRejected

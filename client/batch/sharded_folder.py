@@ -17,15 +17,15 @@ from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
 from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch
 from facechain.media.dataset.shards import OpenFile, ShardForm, files_in_table, shard_form
-from facechain.media.errors import FileRejected, MissingPackageError
-from facechain.media.files.file_names import NUMBERING_FILE, is_system_file
 from facechain.media.files.file_origin import RECORD_NAMES
-from facechain.media.files.file_sources import HEAD_BYTES, FolderSource, Source, ZipSource, check_size
 from facechain.media.files.image_finder import is_image
 from facechain.media.files.nested_archives import OpenArchive, archive_opener
-from facechain.media.files.tar_archive import TarSource
-from facechain.media.formats.identification import MAX_FILE_BYTES
-from facechain.media.system.resources import usable_cores
+from facechain.system.errors import FileRejected, MissingPackageError
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_names import NUMBERING_FILE, is_system_file
+from facechain.system.files.file_sources import HEAD_BYTES, FolderSource, Source, ZipSource, check_size
+from facechain.system.files.tar_archive import TarSource
+from facechain.system.resources import usable_cores
 
 from .batch_rejection import BatchRejected
 

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.media.files.file_sources import Source, read_path
 from facechain.media.files.image_finder import join_names
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image
 from facechain.media.watermark.registration_code import (
@@ -27,6 +26,7 @@ from facechain.media.watermark.registration_code import (
     split_code,
     watermark_code,
 )
+from facechain.system.files.file_sources import Source, read_path
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts

@@ -28,11 +28,6 @@ from facechain.media.dataset.fetched_texts import listed_registration
 from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, ListedFile, shard_holding
 from facechain.media.dataset.layout import IMAGES, REGISTRATION_FILE
 from facechain.media.dataset.registration_file import read_registration, write_registration
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import staged, write_file
-from facechain.media.files.bounded_read import read_file
-from facechain.media.files.file_names import is_junk_file
-from facechain.media.files.file_sources import FolderSource
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import (
     OWN_CHECKSUMS,
@@ -41,8 +36,13 @@ from facechain.media.files.listed_paths import (
     OWN_REGISTRATION,
     paths_matching,
 )
-from facechain.media.files.temporary import is_temporary, remove_leftovers_of_all_hosts
-from facechain.media.system.resources import free_bytes
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import staged, write_file
+from facechain.system.files.bounded_read import read_file
+from facechain.system.files.file_names import is_junk_file
+from facechain.system.files.file_sources import FolderSource
+from facechain.system.files.temporary import is_temporary, remove_leftovers_of_all_hosts
+from facechain.system.resources import free_bytes
 
 from .data_set_files import create_folder
 from .fetch_nodes import FetchNodes, is_gone

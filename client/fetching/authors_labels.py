@@ -12,9 +12,9 @@ from facechain.client.base.errors import ClientError
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.bounded_read import read_file
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.bounded_read import read_file
 
 from .fetch_nodes import FetchNodes, is_gone
 

@@ -10,7 +10,7 @@ from facechain.media.built_in_generators import (
     built_in_generator,
 )
 from facechain.media.dataset.published_model import PublishedModel
-from facechain.media.files.synced import sync_files
+from facechain.system.files.synced import sync_files
 
 from .listed_files import AttachmentFiles
 from .tree_writer import TreeWriter

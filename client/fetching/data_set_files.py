@@ -26,11 +26,11 @@ from facechain.media.dataset.registration_file import (
     write_registration,
 )
 from facechain.media.dataset.table import read_text
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import sync_folder, write_file
-from facechain.media.files.file_names import is_junk_file
-from facechain.media.files.synced import make_folders
-from facechain.media.files.temporary import is_temporary, temporary_folder
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import sync_folder, write_file
+from facechain.system.files.file_names import is_junk_file
+from facechain.system.files.synced import make_folders
+from facechain.system.files.temporary import is_temporary, temporary_folder
 
 _VARYING: Final = re.compile(
     r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+

@@ -51,11 +51,8 @@ from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata
 from facechain.media.dataset.title import title_of
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import write_file
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_PROOF
-from facechain.media.files.temporary import remove_leftovers_of_all_hosts
 from facechain.media.marks.generator_model import (
     common_model,
     model_label,
@@ -64,6 +61,9 @@ from facechain.media.marks.generator_model import (
     version_in,
 )
 from facechain.media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.temporary import remove_leftovers_of_all_hosts
 
 from .authors_folder import AuthorsFolder, NoList, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels

@@ -13,7 +13,7 @@ from facechain.client.base.title_folders import folder_of_title, words_of_title
 from facechain.consensus.base.display import SHORT_ID_DIGITS
 from facechain.media.dataset.fetched_texts import registration_of
 from facechain.media.dataset.title import title_of
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 from .authors_folder import holds_tree
 from .data_set_files import holds_fetched

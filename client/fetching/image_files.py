@@ -15,10 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.media.dataset.fetched_texts import image_file_name
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.bounded_read import read_file
-from facechain.media.files.synced import sync_files
-from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
+from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.media.pixels.frames import is_large
 from facechain.media.pixels.pixel_hashing import (
     ImageRejected,
@@ -29,8 +26,11 @@ from facechain.media.pixels.pixel_hashing import (
 )
 from facechain.media.pixels.plain_images import pixel_hashes
 from facechain.media.portraits.recipe import names_portraits
-from facechain.media.system.processes import process_wide_lock
-from facechain.media.workers.worker_calls import WorkerCalls
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.bounded_read import MAX_FILE_BYTES, read_file
+from facechain.system.files.synced import sync_files
+from facechain.system.processes import process_wide_lock
+from facechain.system.workers.worker_calls import WorkerCalls
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember

@@ -24,7 +24,7 @@ from facechain.media.portraits.recipe import (
     names_portraits,
     portrait_recipe,
 )
-from facechain.media.system.resources import usable_cores
+from facechain.system.resources import usable_cores
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -14,8 +14,8 @@ from facechain.client.base.errors import NotFoundError, RefusedError, Unreachabl
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests
 from facechain.media.dataset.file_list import shard_holding
-from facechain.media.files.synced import sync_tree
-from facechain.media.formats.identification import MAX_FILE_BYTES
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.synced import sync_tree
 
 from .fetch_nodes import FetchNodes, is_gone
 from .image_files import ImageFiles, Match, Origin, in_groups

@@ -24,18 +24,18 @@ from typing import IO, Final
 
 from facechain.media.dataset.attachments import RecordedFile, pieces_of
 from facechain.media.dataset.file_list import ListedFile
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.bounded_read import read_file
-from facechain.media.files.cut_short import is_cut_short
 from facechain.media.files.listed_paths import clashing, with_folders
-from facechain.media.files.synced import sync_files
-from facechain.media.system.file_access import (
+from facechain.system.file_access import (
     NO_LINK_OR_WAIT,
     is_too_long,
     name_new_file,
     open_descriptor,
     valid_file_name,
 )
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.bounded_read import read_file
+from facechain.system.files.cut_short import is_cut_short
+from facechain.system.files.synced import sync_files
 
 from .written_files import WrittenFiles
 

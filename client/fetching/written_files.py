@@ -23,7 +23,7 @@ from typing import IO, Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 
 FORMAT: Final = "facechain-written-1"
 

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from facechain.client.submitting.outbox.store import PRIVATE_MODE
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.system.file_access import open_descriptor, sync_descriptor
 from facechain.media.watermark.registration_code import CODE_BYTES, watermark_code
+from facechain.system.file_access import open_descriptor, sync_descriptor
+from facechain.system.files.atomic_write import sync_folder
 
 FILE: Final = "watermarks"
 COMPOSITES_FILE: Final = "composites"

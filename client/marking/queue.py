@@ -29,10 +29,10 @@ from facechain.client.base.errors import RefusedError
 from facechain.client.submitting.outbox.store import FOLDER, PRIVATE_MODE
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.files.locks import file_lock
 from facechain.media.marks.generator_model import Model
-from facechain.media.system.fork_barrier import lock_that_delays_forks
+from facechain.system.files.atomic_write import sync_folder
+from facechain.system.files.locks import file_lock
+from facechain.system.fork_barrier import lock_that_delays_forks
 
 from .idempotency_cache import forget_old_results
 from .queue_schema import VERSION as VERSION  # noqa: PLC0414 - exported

@@ -20,7 +20,7 @@ from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.archive import archive_marked
 from facechain.client.submitting.outbox.store import HASH_BYTES, Outbox
 from facechain.client.submitting.removals.pending_erasures import PendingErasures
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 
 from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
 

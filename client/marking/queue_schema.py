@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.client.base.errors import CheckFailedError
-from facechain.media.files.atomic_write import sync_folder
+from facechain.system.files.atomic_write import sync_folder
 
 VERSION: Final = 1
 

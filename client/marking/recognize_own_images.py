@@ -18,13 +18,13 @@ from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.exit_codes import ReportedError
-from facechain.media.files.file_sources import read_path
 from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
     NUMBERING_FILE,
     Numbering,
     watermark_code,
 )
+from facechain.system.files.file_sources import read_path
 
 from .issued_watermarks_file import CLASSIFIED_FILE, has_issued, is_composite, record_codes, record_composite
 from .queue import DATABASE, ImageQueue, queue_folder

@@ -18,7 +18,7 @@ from facechain.media.dataset.registration_file import (
     read_registration,
     write_registration,
 )
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import OutboxBatch

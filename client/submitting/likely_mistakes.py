@@ -50,9 +50,9 @@ from facechain.media.dataset.image_groups import (
 )
 from facechain.media.dataset.local_names import LocalName, local_names
 from facechain.media.dataset.title import safe_title, title_in
-from facechain.media.errors import FileRejected
 from facechain.media.files.file_origin import real_faces_warning
 from facechain.media.files.listed_paths import paths_matching
+from facechain.system.errors import FileRejected
 
 from .batch_parts import all_parts, stage_details
 from .planning import draft_batch

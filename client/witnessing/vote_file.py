@@ -20,12 +20,12 @@ from typing import BinaryIO, Final, Self
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.base.responses import AnswerError, Fields
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.files.atomic_write import sync_folder, write_durably
-from facechain.media.files.synced import make_folders
-from facechain.media.system.file_access import sync_descriptor
-from facechain.media.system.file_locks import lock
 from facechain.node.repair_advice import damaged_vote
 from facechain.node.settings.data_dir import DataDir
+from facechain.system.file_access import sync_descriptor
+from facechain.system.file_locks import lock
+from facechain.system.files.atomic_write import sync_folder, write_durably
+from facechain.system.files.synced import make_folders
 
 FOLDER: Final = "votes"
 ABANDONED_FOLDER: Final = "abandoned"

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ClientError
-from facechain.media.system.role_advice import cautious_grant_advice
+from facechain.system.role_advice import cautious_grant_advice
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
 

@@ -14,8 +14,8 @@ from torch import Tensor, nn
 
 from facechain.media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
 from facechain.media.faces.crop_geometry_and_attributes import VALUES
-from facechain.media.files.atomic_write import write_file
 from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
+from facechain.system.files.atomic_write import write_file
 
 from .assemble_generator import FaceSampler
 from .networks import Probe

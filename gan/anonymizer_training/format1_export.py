@@ -36,8 +36,8 @@ from facechain.media.faces.crop_geometry_and_attributes import (
     enlarged,
     to_planes,
 )
-from facechain.media.files.atomic_write import write_file
 from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
+from facechain.system.files.atomic_write import write_file
 
 from .export import to_onnx
 from .format1_networks import Encoder, Painter, Probe

@@ -29,8 +29,8 @@ from facechain.gan.training.stopping import Stopping, never_stopping
 from facechain.media.anonymization.model_v1 import ModelV1
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.faces.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
-from facechain.media.files.atomic_write import write_file
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD
+from facechain.system.files.atomic_write import write_file
 
 from .assemble_generator import FaceSampler
 from .export import export_networks

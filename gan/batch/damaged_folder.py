@@ -31,8 +31,8 @@ from facechain.media.dataset.layout import (
     REGISTRATION_FILE,
 )
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.files.cut_short import is_cut_short
-from facechain.media.files.synced import sync_files, sync_tree
+from facechain.system.files.cut_short import is_cut_short
+from facechain.system.files.synced import sync_files, sync_tree
 
 from .folder import start_building
 from .imagestore import ImageStore

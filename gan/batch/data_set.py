@@ -36,8 +36,8 @@ from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrai
 from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
 from facechain.media.dataset.table import CLUSTER, FILE_NAME, write_metadata
 from facechain.media.dataset.title import TITLE_DETAIL
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import write_file
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import write_file
 
 from .folder import BatchFacts, EncodedImages
 from .model_file import add_model_file

@@ -22,8 +22,8 @@ from facechain.gan.data.datasets import Pixels
 from facechain.gan.existing_images.image_folder import FolderReader
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.filtering.release_filter import ReferenceFilter, ReleaseFilter
-from facechain.media.system.resources import usable_cores
-from facechain.media.workers.worker_calls import WorkerCalls
+from facechain.system.resources import usable_cores
+from facechain.system.workers.worker_calls import WorkerCalls
 
 from .folder import EncodedImages, Mark, encode_images
 from .imagestore import ImageStore

@@ -32,13 +32,13 @@ from facechain.gan.json_files import canonical_json
 from facechain.gan.provenance_records import StageRecord, extend
 from facechain.media.dataset.batch_file import FORMAT
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
-from facechain.media.files.atomic_write import Durability, sync_folder, write_file
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
-from facechain.media.files.synced import make_folders, sync_tree
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import pixel_hash
-from facechain.media.workers.worker_calls import WorkerCalls, map_in_threads
+from facechain.system.files.atomic_write import Durability, sync_folder, write_file
+from facechain.system.files.synced import make_folders, sync_tree
+from facechain.system.workers.worker_calls import WorkerCalls, map_in_threads
 
 THREADED_PIXELS = 128 * 128
 """Without worker processes, smaller images are encoded on one thread, because threads would contend for the GIL."""

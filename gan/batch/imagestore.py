@@ -22,11 +22,11 @@ from urllib.parse import unquote
 
 from facechain.consensus.base.steps import Step
 from facechain.gan.errors import ImageStoreError, MissingPackageError
-from facechain.media.files.atomic_write import Durability, sync_folder, write_file
-from facechain.media.files.s3_errors import S3Error, S3Trouble
-from facechain.media.files.s3_folders import S3Client, S3Path
-from facechain.media.files.synced import make_folders, sync_files
-from facechain.media.system.install_advice import install_advice
+from facechain.system.files.atomic_write import Durability, sync_folder, write_file
+from facechain.system.files.s3_errors import S3Error, S3Trouble
+from facechain.system.files.s3_folders import S3Client, S3Path
+from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.install_advice import install_advice
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20

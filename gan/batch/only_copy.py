@@ -20,8 +20,8 @@ from facechain.media.built_in_generators import (
 )
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES
-from facechain.media.errors import FileRejected
 from facechain.media.formats.chunks import png_chunks
+from facechain.system.errors import FileRejected
 
 if TYPE_CHECKING:
     from facechain.media.dataset.seed_store import SeedStore

@@ -20,8 +20,8 @@ from facechain.gan.clusters.face_attributes import FaceFeatures
 from facechain.gan.clusters.feature_space import Floats
 from facechain.gan.clusters.image_features import Features
 from facechain.gan.faces.image_workers import FEATURE_PIXELS, pieces
-from facechain.media.system.resources import usable_cores
-from facechain.media.workers.worker_calls import WorkerCalls
+from facechain.system.resources import usable_cores
+from facechain.system.workers.worker_calls import WorkerCalls
 
 from .folder import EncodedImages, encode_images, join_encoded, write_image_files
 from .image_spool import ImageSpool, chunks

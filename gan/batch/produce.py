@@ -45,10 +45,10 @@ from facechain.gan.provenance_records import (
 )
 from facechain.media.dataset.layout import CLUSTERING_FOLDER
 from facechain.media.errors import MarkError
-from facechain.media.files.synced import make_folders
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.media.workers.worker_calls import WorkerCalls
+from facechain.system.files.synced import make_folders
+from facechain.system.workers.worker_calls import WorkerCalls
 
 from .data_set import check_publishable, write_data_set, write_title
 from .description import open_renderer

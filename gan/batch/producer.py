@@ -39,8 +39,8 @@ from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.files.synced import sync_tree
-from facechain.media.workers.worker_calls import WorkerCalls
+from facechain.system.files.synced import sync_tree
+from facechain.system.workers.worker_calls import WorkerCalls
 
 from .damaged_folder import CannotRepair, DamagedFolder
 from .data_set import write_title

@@ -17,19 +17,19 @@ from pathlib import Path
 from typing import Any, ClassVar
 from uuid import UUID, uuid4
 
+from facechain.consensus.base.exit_codes import ExitCode
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import GpuUnavailableError, ImageStoreError, ProducerError
 from facechain.gan.existing_images.image_folder import FolderReader
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.portrait_options import PortraitOptions
 from facechain.gan.filtering.release_filter import ReleaseFilter
-from facechain.media.errors import REFUSED
-from facechain.media.files.synced import make_folders
-from facechain.media.files.temporary import temporary_file
-from facechain.media.system.resources import usable_cores
-from facechain.media.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
-from facechain.media.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
-from facechain.media.workers.ray_tasks import TASKS_PER_SLOT, RayTasks
+from facechain.system.files.synced import make_folders
+from facechain.system.files.temporary import temporary_file
+from facechain.system.resources import usable_cores
+from facechain.system.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
+from facechain.system.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
+from facechain.system.workers.ray_tasks import TASKS_PER_SLOT, RayTasks
 
 from .description import BatchDescription, check_same_faces, open_renderer, open_same_generator
 from .engine import Candidates, LocalEngine, OnDone
@@ -49,7 +49,7 @@ GPU_WAIT_SECONDS = 900
 class WorkersDiedError(ProducerError):
     """Every attempt at a Ray task ended with the death of its worker."""
 
-    exit_code = REFUSED
+    exit_code = ExitCode.REFUSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

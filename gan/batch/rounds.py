@@ -33,10 +33,11 @@ from facechain.gan.provenance_records import StageRecord
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.folder_damage import has_short_description, is_damaged
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, ROUNDS_FILE
-from facechain.media.errors import FileRejected, SigningError
-from facechain.media.files.atomic_write import Durability, sync_folder, write_file
-from facechain.media.files.locks import file_lock
-from facechain.media.files.synced import make_folders
+from facechain.media.errors import SigningError
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import Durability, sync_folder, write_file
+from facechain.system.files.locks import file_lock
+from facechain.system.files.synced import make_folders
 
 from .folder import cluster_sizes, read_records
 from .imagestore import ImageStore

@@ -36,7 +36,7 @@ from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.dataset.local_names import NEUTRAL_NAME, LocalName, local_names
 from facechain.media.marks.generator_model import Model
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 from .provenance import declare_model
 

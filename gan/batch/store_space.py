@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from facechain.media.system.resources import free_bytes, free_inodes
+from facechain.system.resources import free_bytes, free_inodes
 
 from .imagestore import OTHER_STORE, ImageStore
 

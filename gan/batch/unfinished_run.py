@@ -23,9 +23,9 @@ from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.media.dataset.layout import MANIFEST_FILE
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.files.atomic_write import sync_folder, write_file
-from facechain.media.files.locks import file_lock
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import sync_folder, write_file
+from facechain.system.files.locks import file_lock
+from facechain.system.files.synced import make_folders
 
 from .description import BatchDescription
 from .folder import building_path

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from facechain.gan.model.portrait_code import YAW_UNIT
 from facechain.media.faces.crop_geometry_and_attributes import AGE_GROUPS
-from facechain.media.files.spreadsheet_cells import without_formula
+from facechain.system.files.spreadsheet_cells import without_formula
 
 from .clustering import WITHHELD, Clustering
 from .face_attributes import AGE, MALE, YAW

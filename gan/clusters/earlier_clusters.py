@@ -17,7 +17,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import DatasetError
 from facechain.gan.result_folders import folder_stages
 from facechain.media.dataset import layout
-from facechain.media.files.text_tables import CsvRows, detect_dialect
+from facechain.system.files.text_tables import CsvRows, detect_dialect
 
 from .clustering import WITHHELD, SmallClusters, project_attributes
 from .face_attributes import WEIGHTS, FaceFeatures

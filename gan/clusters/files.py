@@ -35,10 +35,10 @@ from facechain.media.dataset.layout import (
     SCATTER_FILE,
     UMAP_FILE,
 )
-from facechain.media.files.atomic_write import write_atomically
-from facechain.media.files.spreadsheet_cells import without_formula
-from facechain.media.files.synced import make_folders
-from facechain.media.system.install_advice import install_advice
+from facechain.system.files.atomic_write import write_atomically
+from facechain.system.files.spreadsheet_cells import without_formula
+from facechain.system.files.synced import make_folders
+from facechain.system.install_advice import install_advice
 
 from .clustering import WITHHELD, Clustering
 from .descriptions import CATEGORIES, csv_text, describe_clusters, description_table

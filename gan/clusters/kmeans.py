@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from facechain.consensus.base.steps import Step
 from facechain.gan.errors import MissingPackageError
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from .feature_space import Floats
 

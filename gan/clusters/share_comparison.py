@@ -21,9 +21,9 @@ from facechain.gan.plots import share_comparison
 from facechain.gan.result_folders import face_folder, folder_stages
 from facechain.media.dataset import layout
 from facechain.media.dataset.batch_file import read_batch_file
-from facechain.media.files.synced import make_folders
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
+from facechain.system.files.synced import make_folders
 
 from .descriptions import csv_text
 from .earlier_clusters import EarlierClusters

@@ -37,10 +37,11 @@ from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.anonymize_folder import RefusedFile
 from facechain.media.anonymization.strip_metadata import read_bare
-from facechain.media.errors import ExplainedError, TargetExistsError
+from facechain.media.errors import TargetExistsError
 from facechain.media.faces.detection import FaceSearch
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.pixels.limits import ImageRejected
+from facechain.system.errors import ExplainedError
 
 from .duplicate_faces import Fingerprint, KnownFaces, hash_of, is_unchanged
 from .face_crops import CropOptions, DropReason, crop_faces

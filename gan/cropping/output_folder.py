@@ -30,11 +30,11 @@ from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.contact_sheet import figure, sheet_page
 from facechain.media.anonymization.output_listings import check_empty
 from facechain.media.errors import TargetExistsError
-from facechain.media.files.atomic_write import write_file
 from facechain.media.files.file_origin import CROPS_FILE, CROPS_FORMAT
 from facechain.media.files.result_folder import ResultFolder
-from facechain.media.files.spreadsheet_cells import without_formula
-from facechain.media.files.synced import sync_tree
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.spreadsheet_cells import without_formula
+from facechain.system.files.synced import sync_tree
 
 from .duplicate_faces import Fingerprint
 from .face_crops import CropOptions

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import IO, Final
 
 from facechain.gan.errors import DatasetError
-from facechain.media.files.text_tables import (
+from facechain.system.files.text_tables import (
     CELL_CHARACTERS_MAX,
     SAMPLE_BYTES,
     CsvRows,

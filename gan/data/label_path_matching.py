@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
-from facechain.media.files.file_names import comparable_path
+from facechain.system.files.file_names import comparable_path
 
 Value = TypeVar("Value", bound=Hashable)
 

@@ -18,7 +18,7 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.errors import DatasetError
-from facechain.media.files.text_tables import json_rows
+from facechain.system.files.text_tables import json_rows
 
 from .csv_tables import MAX_TABLE_BYTES, Columns, first_line, read_table, read_text, split_cell_lines
 from .identities import PERSON_COLUMNS

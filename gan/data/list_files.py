@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import IO, Final
 
 from facechain.gan.errors import DatasetError
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import NAS_FOLDER_NAMES, system_prefix_of
-from facechain.media.files.file_sources import FILES_MAX, FolderSource, ZipSource
 from facechain.media.files.nested_archives import Location, walk_container
-from facechain.media.files.zip_archive import ArchiveUnreadable, is_cut_short, open_zip
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import NAS_FOLDER_NAMES, system_prefix_of
+from facechain.system.files.file_sources import FILES_MAX, FolderSource, ZipSource
+from facechain.system.files.zip_archive import ArchiveUnreadable, is_cut_short, open_zip
 
 from .ingest_statistics import LINKED, SPECIAL, SYSTEM, IngestStatistics
 from .reading_rules import LATEST_RULES, ReadingRules

@@ -13,7 +13,7 @@ from typing import Final
 
 import numpy as np
 
-from facechain.media.files.file_names import comparable_path
+from facechain.system.files.file_names import comparable_path
 
 from .decode_image import Pixels
 

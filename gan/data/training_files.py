@@ -20,8 +20,8 @@ from facechain.consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS,
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.errors import ProducerError
 from facechain.gan.json_files import read_document
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.synced import make_folders
 
 from .datasets import FaceSet
 from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of a run's layout

@@ -13,8 +13,8 @@ from pathlib import Path
 from facechain.gan.faces.generation import image_name
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.table import FILE_NAME
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.synced import make_folders
 
 from .image_folder import ImageFolder
 

@@ -18,7 +18,7 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.payloads import MAX_BATCH_RECORDS
 from facechain.gan.errors import DatasetError
 from facechain.gan.json_files import canonical_json
-from facechain.media.files.atomic_write import write_atomically
+from facechain.system.files.atomic_write import write_atomically
 
 from .classes import CLASSES
 

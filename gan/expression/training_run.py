@@ -30,8 +30,8 @@ from facechain.gan.model.checkpoints import (
     save_state,
     state_to_resume,
 )
-from facechain.media.files.atomic_write import write_atomically
-from facechain.media.files.synced import make_folders, sync_files
+from facechain.system.files.atomic_write import write_atomically
+from facechain.system.files.synced import make_folders, sync_files
 
 from .accuracy_metrics import Confusion, class_accuracies, confusion_matrix, macro_f1, only_answer
 from .checkpoints import EXPRESSION_FILE, load_classifier, save_classifier

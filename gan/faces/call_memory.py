@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final, TypeVar
 
-from facechain.media.system.resources import resident_bytes
+from facechain.system.resources import resident_bytes
 
 ResultT = TypeVar("ResultT")
 

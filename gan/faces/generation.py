@@ -27,12 +27,12 @@ from facechain.gan.model.latents import latent_batch
 from facechain.media.dataset.layout import MANIFEST_FILE
 from facechain.media.dataset.people import portrait_columns
 from facechain.media.dataset.table import FILE_NAME, write_metadata
-from facechain.media.files.atomic_write import write_atomically
-from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from facechain.media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - released under this path
-from facechain.media.system.resources import spare_memory_bytes, usable_cores
-from facechain.media.workers.worker_calls import map_in_threads
+from facechain.system.files.atomic_write import write_atomically
+from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.resources import spare_memory_bytes, usable_cores
+from facechain.system.workers.worker_calls import map_in_threads
 
 from .call_memory import calls_that_fit, measure_call
 from .image_workers import PIECE_PIXELS, open_workers

@@ -6,8 +6,8 @@ from contextlib import closing
 from typing import Final
 
 from facechain.gan.data.datasets import Pixels
-from facechain.media.system.resources import spare_memory_bytes, usable_cores
-from facechain.media.workers.worker_calls import WorkerCalls
+from facechain.system.resources import spare_memory_bytes, usable_cores
+from facechain.system.workers.worker_calls import WorkerCalls
 
 from .call_memory import calls_that_fit
 

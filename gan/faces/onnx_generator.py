@@ -37,8 +37,8 @@ from facechain.gan.model import portrait_code
 from facechain.gan.model.latents import latent_batch
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
 from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
-from facechain.media.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
-from facechain.media.system.resources import resident_bytes
+from facechain.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
+from facechain.system.resources import resident_bytes
 
 from .portrait_options import PortraitOptions, portrait_codes
 from .value_range import check_value_range

@@ -28,12 +28,12 @@ from facechain.gan.provenance_records import StageRecord
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.cut_short import is_cut_short
 from facechain.media.pixels.limits import ImageRejected
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_encoding import encode_png
 from facechain.media.portraits.options import ATTRIBUTES
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.cut_short import is_cut_short
 
 from .image_terms import ImageTerms, is_own_text
 

@@ -28,7 +28,7 @@ from facechain.gan.model.face_embedding import (
     FaceEmbedding,
     Framing,
 )
-from facechain.media.workers.worker_calls import THREAD_NAME
+from facechain.system.workers.worker_calls import THREAD_NAME
 
 from .release_filter import Floats, ReferenceFilter
 

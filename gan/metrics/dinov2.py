@@ -18,8 +18,8 @@ from torch import Tensor
 from facechain.gan.device import CPU
 from facechain.gan.errors import CheckpointError, MissingPackageError
 from facechain.gan.model.efficientnet import normalized
-from facechain.media.files.hub_download import download_once
-from facechain.media.system.install_advice import install_advice
+from facechain.system.files.hub_download import download_once
+from facechain.system.install_advice import install_advice
 
 REPOSITORY: Final = "facebook/dinov2-small"
 """The model's repository at huggingface.co. Its licence is Apache-2.0."""

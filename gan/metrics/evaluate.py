@@ -26,8 +26,8 @@ from facechain.gan.plots import histogram_comparison, roc_curve
 from facechain.gan.provenance_records import StageRecord, find_label, make_details
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.gan.training.training_data import TrainingData
-from facechain.media.files.atomic_write import write_atomically
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import write_atomically
+from facechain.system.files.synced import make_folders
 
 from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
 from .evaluated_faces import SALT_ID, EvaluatedFaces, secret_of_this_process

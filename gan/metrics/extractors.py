@@ -26,7 +26,7 @@ from facechain.gan.model.efficientnet import IMAGENET_MEAN, IMAGENET_STD
 from facechain.gan.model.resnet_weights import SHA256 as RESNET_SHA256
 from facechain.gan.model.resnet_weights import open_resnet_weights
 from facechain.gan.model.weights_cache import cached_weights_path
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from . import dinov2, inception_torchvision
 from .frechet import BATCH, GPU_BATCH, INPUT_SIDE, batches_on, extract_features, open_extractor

@@ -23,8 +23,8 @@ from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.errors import CheckpointError, ConfigError
-from facechain.media.files.atomic_write import write_atomically, write_file
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import write_atomically, write_file
+from facechain.system.files.synced import make_folders
 
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator

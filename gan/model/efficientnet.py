@@ -12,7 +12,7 @@ from torch import Tensor, nn
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
 from facechain.gan.errors import CheckpointError, MissingPackageError
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from .weights_cache import cached_weights_path
 

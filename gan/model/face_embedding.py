@@ -23,7 +23,7 @@ from torch.nn import functional
 
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.errors import CheckpointError, MissingPackageError
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from .layers import RGB
 from .weights_cache import cached_weights_path

@@ -14,7 +14,7 @@ import torch
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.errors import CheckpointError, MissingPackageError
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from .checkpoints import MAX_MODEL_BYTES, METADATA_KEY, LoadedGenerator
 from .config import from_json

@@ -12,8 +12,8 @@ from torch import Tensor
 
 from facechain.consensus.base.steps import Step
 from facechain.gan.errors import CheckpointError, MissingPackageError
-from facechain.media.files.hub_download import download_once
-from facechain.media.system.install_advice import install_advice
+from facechain.system.files.hub_download import download_once
+from facechain.system.install_advice import install_advice
 
 FILE: Final = "model.safetensors"
 

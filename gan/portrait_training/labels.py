@@ -34,8 +34,8 @@ from facechain.gan.model.portrait_code import SIDE, YAW_UNIT
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
 from facechain.media.faces.crop_geometry_and_attributes import SIDE as CROP_SIDE
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.synced import make_folders
 
 from .measurements import SKIN_LIGHTNESS, Measurements, measure_faces
 

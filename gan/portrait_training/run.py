@@ -28,7 +28,7 @@ from facechain.gan.model.portrait_file import require_onnx
 from facechain.gan.model.portrait_networks import PortraitGenerator
 from facechain.gan.training.step import Trainer
 from facechain.gan.training.train_generator import SAMPLE_COLUMNS, TrainingRun
-from facechain.media.files.atomic_write import write_file
+from facechain.system.files.atomic_write import write_file
 
 from .codes import derive_codes, random_codes
 from .labels import FACES_MIN, PortraitLabels, label_portraits, read_labels

@@ -64,7 +64,7 @@ from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, 
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.model_privacy import attacks_outcome
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from .attack_metrics import (
     FALSE_POSITIVE_RATES,

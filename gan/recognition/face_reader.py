@@ -20,7 +20,7 @@ from facechain.gan.data.list_files import File, list_files, rules_that_list
 from facechain.gan.errors import DatasetError
 from facechain.media.faces.detection.candidates import FaceCandidate
 from facechain.media.faces.new_face_checks import Network
-from facechain.media.system.resources import usable_cores
+from facechain.system.resources import usable_cores
 
 from .main_face import SEARCH_SIDES, find_main_face, precise_landmarks
 from .onnx_recognizer import WHOLE_CROP, Face, OnnxRecognizer, Window

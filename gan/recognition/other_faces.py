@@ -17,7 +17,7 @@ import numpy as np
 
 from facechain.gan.data.decode_image import decode_image
 from facechain.media.faces.detection.candidates import FaceCandidate
-from facechain.media.system.resources import usable_cores
+from facechain.system.resources import usable_cores
 
 from .face_reader import IMAGE_SIDE_MAX, SMALL_FACE_SIDE, FaceReader, named_files, shrunk
 from .main_face import SEARCH_SIDES, faces_at_side, precise_landmarks

@@ -12,7 +12,7 @@ import numpy as np
 
 from facechain.gan.data.datasets import FaceSet
 from facechain.gan.errors import ConfigError, FilterError
-from facechain.media.system.resources import usable_cores
+from facechain.system.resources import usable_cores
 
 from .face_reader import FaceReader, named_files, read_whole
 from .input_forms import INPUT_FORMS

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.command_lines import quote_word
+from facechain.system.command_lines import quote_word
 
 from .possible_steps import EVALUATED_MAX, estimated_steps
 from .run_commands import OUTSIDE_OF_EPSILON, UNKNOWN_DATA, RunCommands, command, unused_path

@@ -18,7 +18,7 @@ from facechain.consensus.base.steps import Command
 from facechain.gan.errors import ReportError
 from facechain.gan.faces.load_generator import BUILT_IN
 from facechain.gan.json_files import read_document
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 UNKNOWN_DATA: Final = "FACES"
 """Stands for the real faces in a command, where their path is not known. A run does not record it."""

@@ -14,9 +14,9 @@ from pathlib import Path
 from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.onnx_generator import ONNX_FILE
 from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
+from facechain.gan.training.dp.secret_noise import SecretFolder
 
 from .distributed import ALONE, ProcessGroup
-from .dp.secret_noise import SecretFolder
 
 
 def has_run_to_resume(run: Path, *, results: Iterable[str] = (), group: ProcessGroup = ALONE) -> bool:

@@ -10,7 +10,7 @@ from typing import Final
 
 from facechain.gan.errors import ConfigError
 from facechain.gan.json_files import canonical_json, read_document
-from facechain.media.files.atomic_write import write_file
+from facechain.system.files.atomic_write import write_file
 
 INTERVAL_FILE: Final = "checkpoint-interval.json"
 FORMAT: Final = "facechain-checkpoint-interval-1"

@@ -14,7 +14,7 @@ from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import StageRecord, make_details, read_stages, write_stages
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import NAME_KIND
-from facechain.media.files.atomic_write import write_file
+from facechain.system.files.atomic_write import write_file
 
 
 def stored_data_name(run: Path) -> DataName:

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.gan.errors import ConfigError
-from facechain.media.files.locks import file_lock
-from facechain.media.files.synced import make_folders
+from facechain.system.files.locks import file_lock
+from facechain.system.files.synced import make_folders
 
 LOCK_FILE: Final = "run.lock"
 

@@ -43,7 +43,7 @@ from facechain.gan.model.portrait_file import load_portrait_weights
 from facechain.gan.provenance_records import read_stages
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.files.atomic_write import write_file
+from facechain.system.files.atomic_write import write_file
 
 EMBEDDED = "embedded"
 ANCESTOR_FILE = "ancestor.json"

@@ -68,21 +68,21 @@ from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import parameter_count
 from facechain.gan.plots import loss_curves
 from facechain.gan.provenance_records import StageRecord, make_record, read_stages, write_stages
-from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.files.atomic_write import write_atomically, write_file
-from facechain.media.files.synced import make_folders, sync_files
-
-from .collapse import GRACE_IMAGES, CollapseWatch, Distinctness, variety
-from .distributed import ALONE, ProcessGroup
-from .dp.adjust_config import with_init
-from .dp.person_guarantee import (
+from facechain.gan.training.dp.adjust_config import with_init
+from facechain.gan.training.dp.person_guarantee import (
     PersonGuarantee,
     guess_warnings,
     person_guarantee,
     private_people_rule,
     with_people_source,
 )
-from .dp.secret_noise import SecretFolder
+from facechain.gan.training.dp.secret_noise import SecretFolder
+from facechain.media.dataset.layout import STAGE_FILE
+from facechain.system.files.atomic_write import write_atomically, write_file
+from facechain.system.files.synced import make_folders, sync_files
+
+from .collapse import GRACE_IMAGES, CollapseWatch, Distinctness, variety
+from .distributed import ALONE, ProcessGroup
 from .fine_tune_on_feature_sums import AdaptingTrainer
 from .loop import Tick, train
 from .moment_matching import MatchingTrainer
@@ -260,8 +260,8 @@ class TrainingRun:
                 images = images.repeat(math.ceil(config.batch / len(images)), axis=0)
             kind = AdaptingTrainer if config.adapt else MatchingTrainer if config.matching_side else Trainer
             return kind(config, images, device, group=self.group, compiled=compiled)
-        from .dp.private_fine_tuning import PrivateAdaptingTrainer
-        from .dp.step import open_private_trainer, open_secret, with_noise_multiplier
+        from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
+        from facechain.gan.training.dp.step import open_private_trainer, open_secret, with_noise_multiplier
 
         if config.adapt:
             secret = open_secret(self.folder, group=self.group, compiled=compiled)

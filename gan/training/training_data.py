@@ -20,8 +20,7 @@ from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import records_of, run_folder
 from facechain.gan.faces.onnx_generator import OnnxGenerator
 from facechain.gan.json_files import read_document
-
-from .dp.secret_noise import SecretFolder
+from facechain.gan.training.dp.secret_noise import SecretFolder
 
 SALTED: Final = "salted "
 """Precedes the hex digits of a commitment that no data set stage has, so that it is not taken for a plain digest."""

@@ -8,16 +8,17 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from facechain.media.errors import ConfigError, MissingPackageError, TargetExistsError
+    from facechain.media.anonymization.stand_ins.portraits import open_stand_ins
+    from facechain.media.errors import TargetExistsError
     from facechain.media.faces.detection import ALIGNED
     from facechain.media.faces.detection.yunet import open_detector
     from facechain.media.pixels.limits import ImageRejected
+    from facechain.system.errors import ConfigError, MissingPackageError
 
     from .anonymize_folder import anonymize_files
     from .anonymize_one_image import anonymize_image
     from .k_anonymous import release_k_anonymous
     from .painter import FacePainter
-    from .stand_ins.portraits import open_stand_ins
 
 __all__ = (
     "ALIGNED",

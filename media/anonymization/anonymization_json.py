@@ -23,9 +23,10 @@ from facechain.consensus.audit.declared_image_kind import (
 )
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import HASH_BYTES, sha256
-from facechain.media.errors import FileRejected, MarkError
+from facechain.media.errors import MarkError
 from facechain.media.files.file_origin import ANONYMIZATION_FILE, ANONYMIZATION_FORMAT, ANONYMIZATION_FORMAT_1
 from facechain.media.marks.generator_model import Model
+from facechain.system.errors import FileRejected
 
 RECORD_FILE: Final = ANONYMIZATION_FILE
 FORMAT_1: Final = ANONYMIZATION_FORMAT_1

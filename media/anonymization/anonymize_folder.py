@@ -18,34 +18,35 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import ConfigError, ExplainedError, OutOfMemoryError
+from facechain.media.anonymization.conversion.output_options import OutputOptions, without_suffix
+from facechain.media.anonymization.parallel.s3_results import S3Results
+from facechain.media.anonymization.parallel.scheduling import Drawn, Workers, draw_all
+from facechain.media.anonymization.review.apply_decisions import recorded_faces
+from facechain.media.anonymization.review.folder_check import FolderCheck, RealFacesError
+from facechain.media.anonymization.review.review_folder import ReviewFolder
+from facechain.media.errors import OutOfMemoryError
 from facechain.media.faces.alignment import Box
-from facechain.media.files.file_names import NAS_FOLDER_NAMES
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
-from facechain.media.files.s3_folders import S3Path, location_of
 from facechain.media.pixels.limits import ImageRejected
-from facechain.media.workers.worker_pool import WorkerDiedError
+from facechain.system.errors import ConfigError, ExplainedError
+from facechain.system.files.file_names import NAS_FOLDER_NAMES
+from facechain.system.files.s3_folders import S3Path, location_of
+from facechain.system.workers.worker_pool import WorkerDiedError
 
 from .anonymization_json import SHEET_FILE, ResultEntry
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
-from .conversion.output_options import OutputOptions, without_suffix
 from .face_covers import Cover
 from .output_listings import RecordedFolder
 from .painter import shipped_painter
-from .parallel.s3_results import S3Results
-from .parallel.scheduling import Drawn, Workers, draw_all
 from .real_face_search import RealFaceSearch
 from .replacement import CoveredFace
-from .review.apply_decisions import recorded_faces
-from .review.folder_check import FolderCheck, RealFacesError
-from .review.review_folder import ReviewFolder
 
 if TYPE_CHECKING:
+    from facechain.media.anonymization.stand_ins.portraits import StandIns
     from facechain.media.faces.detection import Detector
     from facechain.media.marks.marker import Marker
 
     from .painter import FacePainter
-    from .stand_ins.portraits import StandIns
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

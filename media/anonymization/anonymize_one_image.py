@@ -11,22 +11,22 @@ import numpy as np
 
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import ConfigError
+from facechain.media.anonymization.conversion.output_options import OutputOptions, Size, scaled_findings
 from facechain.media.faces.alignment import Array, Box, clipped
 from facechain.media.faces.credit_and_panorama_metadata import Projection
 from facechain.media.faces.detection import AlignedCrop, Detector, Face, FaceSearch, Findings
 from facechain.media.faces.detection.panorama import find_sphere, search_panorama
 from facechain.media.formats.identification import GIF
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
+from facechain.system.errors import ConfigError
 
-from .conversion.output_options import OutputOptions, Size, scaled_findings
 from .face_covers import Cover
 from .painter import FacePainter, shipped_painter
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
 from .strip_metadata import BareImage, read_bare
 
 if TYPE_CHECKING:
-    from .stand_ins.portraits import StandIns
+    from facechain.media.anonymization.stand_ins.portraits import StandIns
 
 CREDIT_LOST: Final = "The credit cannot be kept in a GIF."
 SEEDS: Final = 2**53

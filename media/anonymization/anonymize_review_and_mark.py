@@ -16,6 +16,26 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from facechain.consensus.base.hashing import sha256
+from facechain.media.anonymization.conversion.output_options import OutputOptions, Size, converted, scaled_box
+from facechain.media.anonymization.review.apply_decisions import (
+    Area,
+    AreaKind,
+    areas_of,
+    decided_areas,
+    entry_with,
+    fitted,
+    recovered_areas,
+    with_unlisted_faces,
+)
+from facechain.media.anonymization.review.decisions import Decision, PhotographDecisions
+from facechain.media.anonymization.review.earlier_covers import (
+    removed_covers,
+    uncovers_nothing,
+    with_defaults_recorded,
+    with_earlier_covers,
+)
+from facechain.media.anonymization.review.redraw import before_encoding, redraw
+from facechain.media.anonymization.review.result_state import ResultState
 from facechain.media.errors import TargetExistsError
 from facechain.media.faces.alignment import Array, Box
 from facechain.media.faces.cover_reasons import FillReason
@@ -28,7 +48,6 @@ from facechain.media.pixels.frames import decoding, open_checked
 
 from .anonymization_json import AnonymizationMethod, ResultEntry
 from .anonymize_one_image import anonymize_image, face_in_box, find_faces
-from .conversion.output_options import OutputOptions, Size, converted, scaled_box
 from .face_covers import Cover
 from .match_result_to_original import (
     has_recorded_pixels,
@@ -39,31 +58,11 @@ from .match_result_to_original import (
 )
 from .painter import FacePainter, shipped_painter
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
-from .review.apply_decisions import (
-    Area,
-    AreaKind,
-    areas_of,
-    decided_areas,
-    entry_with,
-    fitted,
-    recovered_areas,
-    with_unlisted_faces,
-)
-from .review.decisions import Decision, PhotographDecisions
-from .review.earlier_covers import (
-    removed_covers,
-    uncovers_nothing,
-    with_defaults_recorded,
-    with_earlier_covers,
-)
-from .review.redraw import before_encoding, redraw
-from .review.result_state import ResultState
 from .strip_metadata import BareImage, read_bare
 
 if TYPE_CHECKING:
+    from facechain.media.anonymization.stand_ins.portraits import StandIns
     from facechain.media.marks.marker import Marker
-
-    from .stand_ins.portraits import StandIns
 
 OTHER_ORIGINAL: Final = "The decisions were made for a different file with the same name. Their covers were applied, but no face was kept."
 HIDDEN_AGAIN: Final = (

@@ -14,10 +14,10 @@ from itertools import compress
 from typing import Final
 from urllib.parse import quote
 
+from facechain.media.anonymization.review.folder_check import FolderCheck
 from facechain.media.faces.cover_reasons import explain_fills
 
 from .anonymization_json import ResultEntry
-from .review.folder_check import FolderCheck
 
 LIMITS: Final = "Hair, ears, body, clothes, text and the location stay recognisable, and so do file names."
 

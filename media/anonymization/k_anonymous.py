@@ -19,12 +19,12 @@ import numpy as np
 from PIL import Image
 
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import ConfigError
 from facechain.media.faces.alignment import Array
 from facechain.media.faces.crop_geometry_and_attributes import SIDE, scaled
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.reencoding.edit_helpers import encoded
+from facechain.system.errors import ConfigError
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.synced import make_folders, sync_files
 
 from .output_listings import check_empty
 from .painter import shipped_painter

@@ -17,13 +17,13 @@ import numpy as np
 from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
+from facechain.media.anonymization.conversion.output_options import converted
 from facechain.media.faces.alignment import Array, Box, clipped, within
 from facechain.media.formats.identification import GIF
 from facechain.media.pixels.full_depth_frame import flatten
 from facechain.media.pixels.limits import ImageRejected
 
 from .anonymization_json import ResultEntry
-from .conversion.output_options import converted
 from .face_covers import OVAL_SIZE, Cover, CoverArea
 from .strip_metadata import QUALITY, BareImage, read_bare
 

@@ -22,17 +22,19 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.errors import FileRejected, TargetExistsError
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.file_names import is_system_file
-from facechain.media.files.file_sources import FolderSource, Source, read_path
+from facechain.media.anonymization.review.folder_check import FolderCheck, VisibleFaces
+from facechain.media.errors import TargetExistsError
 from facechain.media.files.image_finder import FoundImage, is_image
 from facechain.media.files.result_folder import RESULT_GROWTH_MAX, ResultFolder
-from facechain.media.files.short_files import may_be_short
-from facechain.media.formats.identification import MAX_FILE_BYTES
 from facechain.media.pixels.frames import read_frames
 from facechain.media.pixels.limits import ImageRejected
-from facechain.media.system.file_access import sync_descriptor
+from facechain.system.errors import FileRejected
+from facechain.system.file_access import sync_descriptor
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_names import is_system_file
+from facechain.system.files.file_sources import FolderSource, Source, read_path
+from facechain.system.files.short_files import may_be_short
 
 from .anonymization_json import (
     RECORD_BYTES_MAX,
@@ -44,7 +46,6 @@ from .anonymization_json import (
     ResultEntry,
 )
 from .contact_sheet import UNFINISHED_RUN, contact_sheet, figure
-from .review.folder_check import FolderCheck, VisibleFaces
 
 LISTINGS: Final = (RECORD_FILE, SHEET_FILE)
 

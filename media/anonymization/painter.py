@@ -18,9 +18,9 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from facechain.media.errors import ConfigError
 from facechain.media.faces.crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
 from facechain.media.onnx_network import MODEL_ADVICE, read_model_file
+from facechain.system.errors import ConfigError
 
 from .background_fill import padded_without_face
 from .model_v1 import BACKDROPS_FILE, ModelV1

@@ -16,22 +16,28 @@ from typing import Final
 import numpy as np
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.errors import FileRejected
+from facechain.media.anonymization.conversion.output_options import without_suffix
+from facechain.media.anonymization.review.copy_comparison import (
+    CopyComparison,
+    Scene,
+    miniature,
+    turned_gradients,
+    without_bars,
+)
+from facechain.media.anonymization.review.folder_check import FolderCheck, RealFacesError
+from facechain.media.anonymization.review.review_folder import ReviewFolder
+from facechain.media.anonymization.review.twin_results import MissingCovers, missing_covers
 from facechain.media.faces.alignment import Array
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.formats.identification import JPEG, format_of
 from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.frames import decoding, open_checked
 from facechain.media.pixels.limits import ImageRejected
+from facechain.system.errors import FileRejected
 
 from .anonymize_review_and_mark import FinishedPhotograph, PhotographJob
-from .conversion.output_options import without_suffix
 from .match_result_to_original import has_recorded_pixels
 from .output_listings import RecordedFolder
-from .review.copy_comparison import CopyComparison, Scene, miniature, turned_gradients, without_bars
-from .review.folder_check import FolderCheck, RealFacesError
-from .review.review_folder import ReviewFolder
-from .review.twin_results import MissingCovers, missing_covers
 from .strip_metadata import BareImage, read_bare
 
 FACES_BACK: Final = "it was changed and now shows real faces or areas that had been hidden"

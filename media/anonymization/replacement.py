@@ -48,7 +48,7 @@ from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this pat
 from .painter import FacePainter
 
 if TYPE_CHECKING:
-    from .stand_ins.portraits import StandIns
+    from facechain.media.anonymization.stand_ins.portraits import StandIns
 
 RIM: Final = 0.75
 """Width of an extra margin that is erased around a face, so that rounding leaves none of its pixels.

@@ -14,25 +14,25 @@ from typing import TYPE_CHECKING, Any, Final
 from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.errors import ExplainedError, FileRejected
+from facechain.media.anonymization.conversion.output_options import Size, converted
+from facechain.media.anonymization.review.apply_decisions import Area, AreaKind
+from facechain.media.anonymization.review.decisions import PhotographDecisions
 from facechain.media.faces.cover_reasons import FillReason, explain_fill
 from facechain.media.formats.identification import JPEG, PNG, format_of
 from facechain.media.reencoding.edit_helpers import encoded
+from facechain.system.errors import ExplainedError, FileRejected
 
 from .anonymize_review_and_mark import finish_photograph
-from .conversion.output_options import Size, converted
 from .replacement import Action
-from .review.apply_decisions import Area, AreaKind
-from .review.decisions import PhotographDecisions
 from .strip_metadata import read_bare
 
 if TYPE_CHECKING:
+    from facechain.media.anonymization.review.result_state import ResultState
     from facechain.media.files.image_finder import FoundImage
-    from facechain.media.files.s3_folders import S3Path
+    from facechain.system.files.s3_folders import S3Path
 
     from .anonymization_json import ResultEntry
     from .anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
-    from .review.result_state import ResultState
 
 EDITED: Final = (
     "Another program has changed this result, so its frames may be wrong and it cannot be registered. "

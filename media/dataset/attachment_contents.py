@@ -20,11 +20,12 @@ from functools import partial
 from itertools import chain
 from typing import IO, Final, cast
 
-from facechain.media.files.tar_archive import BLOCK_BYTES, is_tar, open_tar
-from facechain.media.files.unreadable_forms import SPLIT_ZIP, why_unreadable
-from facechain.media.files.zip_archive import ARCHIVE_STARTS, MAX_NESTING, is_split_zip
-from facechain.media.files.zip_bomb_limits import NestingBudget
-from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
+from facechain.media.formats.identification import format_of
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.tar_archive import BLOCK_BYTES, is_tar, open_tar
+from facechain.system.files.unreadable_forms import SPLIT_ZIP, why_unreadable
+from facechain.system.files.zip_archive import ARCHIVE_STARTS, MAX_NESTING, is_split_zip
+from facechain.system.files.zip_bomb_limits import NestingBudget
 
 from .attachments import ATTACHMENT_BYTES_MAX, pieces_of
 from .columnar_files import describe_columnar, read_rows

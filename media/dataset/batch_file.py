@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.bounded_json import check_depth, parse_json
-from facechain.media.errors import ExplainedError, FileRejected
-from facechain.media.files.file_sources import read_path
+from facechain.system.errors import ExplainedError, FileRejected
+from facechain.system.files.file_sources import read_path
 
 FORMAT: Final = "facechain-batch-1"
 FILE_BYTES_MAX: Final = 2**24

@@ -9,10 +9,10 @@ from dataclasses import replace
 from typing import Final
 
 from facechain.media.built_in_generators import built_in_generator
+from facechain.media.dataset.cards.v2 import CELEBA
+from facechain.media.dataset.cards.v3 import VARIETIES
 
 from .cards import v3
-from .cards.v2 import CELEBA
-from .cards.v3 import VARIETIES
 from .model_facts import ModelFacts
 
 __all__ = ["CELEBA", "PORTRAITS", "VARIETIES", "ModelFacts", "facts_of"]

@@ -15,12 +15,9 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.unicode_versions import NEWEST
-from facechain.media.files.atomic_write import write_file
-from facechain.media.portraits.options import ATTRIBUTES
-
-from .cards.contents import CardContents
-from .cards.v1 import Wording1
-from .cards.v2 import (
+from facechain.media.dataset.cards.contents import CardContents
+from facechain.media.dataset.cards.v1 import Wording1
+from facechain.media.dataset.cards.v2 import (
     ABOUT_TITLES,
     BEGIN,
     CELEBA_CREDIT,
@@ -36,7 +33,10 @@ from .cards.v2 import (
     Wording2,
     license_of,
 )
-from .cards.v3 import INSTALL_STEPS, Wording3
+from facechain.media.dataset.cards.v3 import INSTALL_STEPS, Wording3
+from facechain.media.portraits.options import ATTRIBUTES
+from facechain.system.files.atomic_write import write_file
+
 from .croissant import (
     Description,
     Published,

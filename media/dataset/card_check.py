@@ -18,10 +18,10 @@ from typing import Any, Final
 
 from facechain.consensus.audit.model_terms import without_inherited_credit
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_system_file
-from facechain.media.files.file_sources import LEADS_OUT
 from facechain.media.files.image_finder import join_names
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import is_system_file
+from facechain.system.files.file_sources import LEADS_OUT
 
 from . import layout
 from .card import CARD_BYTES_MAX, license_of

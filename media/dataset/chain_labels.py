@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.model_terms import generation_details
 from facechain.consensus.image_records import NO_CLUSTER
-from facechain.media.errors import ConfigError
 from facechain.media.portraits.options import PortraitOptions
+from facechain.system.errors import ConfigError
 
 from .label_digest import DIGEST_DETAIL, committed_columns
 from .people import portrait_columns

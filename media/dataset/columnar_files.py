@@ -14,11 +14,11 @@ from itertools import chain
 from typing import IO, Any, Final
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.errors import FileRejected, MissingPackageError
-from facechain.media.files.file_sources import FILES_MAX
-from facechain.media.files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable
-from facechain.media.files.zip_bomb_limits import ADVICE, NestingBudget
-from facechain.media.system.install_advice import install_advice
+from facechain.system.errors import FileRejected, MissingPackageError
+from facechain.system.files.file_sources import FILES_MAX
+from facechain.system.files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable
+from facechain.system.files.zip_bomb_limits import ADVICE, NestingBudget
+from facechain.system.install_advice import install_advice
 
 from .arrow_sizes import unpacked_sizes
 from .forms import ARROW_FILE_START, PARQUET_START

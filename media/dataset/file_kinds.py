@@ -12,11 +12,11 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import IO, Final
 
-from facechain.media.files.file_names import is_junk_file
-from facechain.media.files.tar_archive import BLOCK_BYTES, GZIP_START, is_tar
-from facechain.media.files.zip_archive import ARCHIVE_STARTS
 from facechain.media.formats.identification import format_of
 from facechain.media.pixels.limits import MAX_PIXELS
+from facechain.system.files.file_names import is_junk_file
+from facechain.system.files.tar_archive import BLOCK_BYTES, GZIP_START, is_tar
+from facechain.system.files.zip_archive import ARCHIVE_STARTS
 
 from .forms import is_columnar
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
-from facechain.media.errors import FileRejected
 from facechain.media.files.listed_paths import PATH_BYTES_MAX, why_unsafe
+from facechain.system.errors import FileRejected
 
 from .attachments import ATTACHMENT_BYTES_MAX, RecordedFile
 

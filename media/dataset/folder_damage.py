@@ -13,7 +13,7 @@ from typing import Final
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import RECORD_BYTES
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 from .batch_file import read_batch_file
 from .layout import (

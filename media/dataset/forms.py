@@ -7,12 +7,12 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.image_finder import is_folder_or_archive
 from facechain.media.files.listed_paths import OWN_LIST
 from facechain.media.files.nested_archives import is_tar_file
-from facechain.media.files.unreadable_forms import why_unreadable
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_sources import HEAD_BYTES
+from facechain.system.files.unreadable_forms import why_unreadable
 
 from .file_list import FileList
 

@@ -17,7 +17,7 @@ from typing import Final, Self
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.payloads import MAX_VALUE_BYTES
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 from .layout import HASHES_FILE
 from .published_labels import HASH_DETAIL, SIZE_DETAIL

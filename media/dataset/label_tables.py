@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_sources import LEADS_OUT
-from facechain.media.files.text_decoding import unreadable_byte
-from facechain.media.files.text_tables import CsvRows, detect_dialect, detect_encoding, json_rows
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_sources import LEADS_OUT
+from facechain.system.files.text_decoding import unreadable_byte
+from facechain.system.files.text_tables import CsvRows, detect_dialect, detect_encoding, json_rows
 
 from .table import FILE_NAME
 

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import BATCH_FILE as BATCH_FILE  # noqa: PLC0414 - part of the layout
-from facechain.media.files.file_names import is_system_file
-from facechain.media.files.file_sources import Source, read_path
 from facechain.media.files.listed_paths import listed_folders
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import BATCH_FILE as BATCH_FILE  # noqa: PLC0414 - part of the layout
+from facechain.system.files.file_names import is_system_file
+from facechain.system.files.file_sources import Source, read_path
 
 from .batch_file import FILE_BYTES_MAX, starts_as_json
 

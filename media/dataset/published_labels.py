@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 from .attachments import RecordedFile as RecordedFile  # noqa: PLC0414 - released here
 from .layout import PUBLISHED_LABELS_FILE

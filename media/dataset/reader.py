@@ -21,9 +21,14 @@ from typing import IO, Final
 from facechain.consensus.audit.batch_evidence import is_batch_proof
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import RECORD_BYTES
-from facechain.media.errors import FileRejected, MissingPackageError
-from facechain.media.files.file_names import MARK_FILES, is_junk_file, is_system_file, system_prefix_of
-from facechain.media.files.file_sources import (
+from facechain.media.files.image_finder import LeftOut, is_folder_or_archive
+from facechain.media.files.listed_paths import OWN_FILES, OWN_PROOF
+from facechain.media.files.nested_archives import is_tar_file, open_everything
+from facechain.media.formats.identification import IMAGE_SUFFIXES
+from facechain.system.errors import FileRejected, MissingPackageError
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_names import MARK_FILES, is_junk_file, is_system_file, system_prefix_of
+from facechain.system.files.file_sources import (
     HEAD_BYTES,
     FolderSource,
     StreamSource,
@@ -31,14 +36,10 @@ from facechain.media.files.file_sources import (
     read_path,
     unreadable,
 )
-from facechain.media.files.image_finder import LeftOut, is_folder_or_archive
-from facechain.media.files.listed_paths import OWN_FILES, OWN_PROOF
-from facechain.media.files.nested_archives import is_tar_file, open_everything
-from facechain.media.files.tar_archive import TAR_SUFFIXES
-from facechain.media.files.text_decoding import decode_text
-from facechain.media.files.unreadable_forms import POINTER, why_unreadable
-from facechain.media.files.zip_bomb_limits import NestingBudget
-from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
+from facechain.system.files.tar_archive import TAR_SUFFIXES
+from facechain.system.files.text_decoding import decode_text
+from facechain.system.files.unreadable_forms import POINTER, why_unreadable
+from facechain.system.files.zip_bomb_limits import NestingBudget
 
 from . import layout
 from .card import CARD_BYTES_MAX

@@ -12,8 +12,8 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import HASH_BYTES
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import write_file
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import write_file
 
 from .layout import REGISTRATION_FILE
 from .table import read_text

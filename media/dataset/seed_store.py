@@ -24,10 +24,10 @@ from typing import Final, Self
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.statement import seed_commitment
-from facechain.media.errors import ConfigError, ExplainedError
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.synced import make_folders, sync_files
 from facechain.media.portraits.options import PERSON_ATTRIBUTES
+from facechain.system.errors import ConfigError, ExplainedError
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.synced import make_folders, sync_files
 
 from .batch_file import read_batch_file
 from .layout import BATCH_FILE

@@ -19,15 +19,15 @@ from pathlib import Path
 from typing import IO, TypeAlias
 from urllib.parse import quote
 
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_system_file
-from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.image_finder import is_image
 from facechain.media.files.nested_archives import archive_opener, starts_as_tar
-from facechain.media.files.tar_archive import TAR_SUFFIXES
-from facechain.media.files.zip_archive import ARCHIVE_STARTS, is_archive_name
-from facechain.media.files.zip_bomb_limits import NestingBudget
 from facechain.media.formats.identification import IMAGE_SUFFIXES, format_of
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import is_system_file
+from facechain.system.files.file_sources import HEAD_BYTES
+from facechain.system.files.tar_archive import TAR_SUFFIXES
+from facechain.system.files.zip_archive import ARCHIVE_STARTS, is_archive_name
+from facechain.system.files.zip_bomb_limits import NestingBudget
 
 from .columnar_files import describe_columnar, read_rows
 from .forms import is_columnar, is_opaque

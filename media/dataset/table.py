@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from facechain.media.errors import FileRejected
-from facechain.media.files.atomic_write import staged
-from facechain.media.files.bounded_read import read_file
-from facechain.media.files.text_decoding import decode_text, unreadable_byte
-from facechain.media.files.text_tables import json_rows
 from facechain.media.formats.identification import IMAGE_SUFFIXES
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import staged
+from facechain.system.files.bounded_read import read_file
+from facechain.system.files.text_decoding import decode_text, unreadable_byte
+from facechain.system.files.text_tables import json_rows
 
 from .layout import IMAGES, METADATA_FILE
 

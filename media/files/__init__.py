@@ -1,1 +1,1 @@
-"""Finds and reads image files in folders and zip archives, and writes files atomically."""
+"""Finds the images in folders and archives, says where they came from, and writes one result for each."""

@@ -27,10 +27,10 @@ from functools import cache, partial
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import BATCH_FILE, ORIGIN_FILE
+from facechain.system.files.file_sources import Source
 
-from .file_names import BATCH_FILE, ORIGIN_FILE
-from .file_sources import Source
 from .image_finder import FoundImage, join_names
 
 CROPS_FILE: Final = "crops.jsonl"

@@ -16,15 +16,16 @@ from posixpath import splitext
 from typing import Final, NoReturn
 
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import FileRejected
-from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
-from facechain.media.system.file_access import valid_file_name
+from facechain.media.formats.identification import IMAGE_SUFFIXES, format_of
+from facechain.system.errors import FileRejected
+from facechain.system.file_access import valid_file_name
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_names import MARK_FILES
+from facechain.system.files.file_sources import HEAD_BYTES, Source, read_path
+from facechain.system.files.s3_folders import S3Path, S3Source
+from facechain.system.files.zip_archive import ARCHIVE_STARTS, is_archive_name
 
-from .file_names import MARK_FILES
-from .file_sources import HEAD_BYTES, Source, read_path
 from .nested_archives import open_container
-from .s3_folders import S3Path, S3Source
-from .zip_archive import ARCHIVE_STARTS, is_archive_name
 
 SHOWN_MAX: Final = 20
 """A message lists at most this many file names."""

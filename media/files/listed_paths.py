@@ -13,9 +13,8 @@ import unicodedata
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from facechain.media.system.file_access import is_valid_on_windows
-
-from .file_names import is_system_file
+from facechain.system.file_access import is_valid_on_windows
+from facechain.system.files.file_names import is_system_file
 
 OWN_PREFIX: Final = "facechain."
 # `datasets` chooses its loader by counting suffixes, so none of these has a suffix that it knows.

@@ -18,11 +18,11 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, Final, TypeAlias, cast
 from zipfile import ZipFile
 
-from facechain.media.errors import FileRejected
-from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
-
-from .file_names import is_system_file
-from .file_sources import (
+from facechain.media.formats.identification import format_of
+from facechain.system.errors import FileRejected
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_names import is_system_file
+from facechain.system.files.file_sources import (
     FILES_MAX,
     FileView,
     FolderSource,
@@ -32,10 +32,9 @@ from .file_sources import (
     check_count,
     unreadable,
 )
-from .listed_paths import listed_folders
-from .tar_archive import BLOCK_BYTES, GZIP_START, TAR_SUFFIXES, TarSource, is_tar
-from .unreadable_forms import POINTER, why_unreadable
-from .zip_archive import (
+from facechain.system.files.tar_archive import BLOCK_BYTES, GZIP_START, TAR_SUFFIXES, TarSource, is_tar
+from facechain.system.files.unreadable_forms import POINTER, why_unreadable
+from facechain.system.files.zip_archive import (
     MAX_NESTED_BYTES,
     MAX_NESTING,
     NESTED_MEMORY_BYTES,
@@ -43,7 +42,9 @@ from .zip_archive import (
     is_archive_name,
     open_zip,
 )
-from .zip_bomb_limits import ADVICE, NestingBudget
+from facechain.system.files.zip_bomb_limits import ADVICE, NestingBudget
+
+from .listed_paths import listed_folders
 
 Location = tuple[tuple[FolderSource | ZipSource, str], ...]
 """The route to a file that may lie in a zip archive within other archives.

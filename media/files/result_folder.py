@@ -13,14 +13,14 @@ from pathlib import Path
 from typing import Final
 
 from facechain.media.errors import TargetExistsError
-from facechain.media.formats.identification import MAX_FILE_BYTES
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_sources import read_path
+from facechain.system.files.locks import FOLDER_FLAGS, acquire
+from facechain.system.files.s3_folders import S3Path
+from facechain.system.files.synced import make_folders, sync_files
 
-from .atomic_write import Durability, write_file
-from .file_sources import read_path
 from .image_finder import FoundImage
-from .locks import FOLDER_FLAGS, acquire
-from .s3_folders import S3Path
-from .synced import make_folders, sync_files
 
 RESULT_GROWTH_MAX: Final = 2
 """The size limit for reading back an output file, as a multiple of the size limit for input images.

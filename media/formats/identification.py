@@ -5,9 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-MAX_FILE_BYTES: Final = 192 * 2**20
-"""Maximum size of an image file that is read."""
-
 BRAND_BYTES: Final = 64
 """How many bytes at the start of a file are searched for the four-letter codes ("brands") of AVIF and HEIC."""
 

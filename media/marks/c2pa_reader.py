@@ -12,7 +12,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.errors import GOT_CHARACTERS_MAX, MarkError
+from facechain.consensus.base.exit_codes import GOT_CHARACTERS_MAX
+from facechain.media.errors import MarkError
 from facechain.media.formats.identification import (
     AVIF,
     GIF,

@@ -7,7 +7,7 @@ import time
 from collections.abc import Hashable
 from typing import Final
 
-from facechain.media.system.processes import process_wide_lock
+from facechain.system.processes import process_wide_lock
 
 REMINDER_SECONDS: Final = 86_400.0
 """How often the log repeats the same message about a certificate."""

@@ -18,8 +18,6 @@ from typing import Final
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.errors import CertificateError, MarkError, SigningError
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.file_names import ORIGIN_FILE
 from facechain.media.files.file_origin import (
     ANONYMIZATION_FILE,
     ORIGIN_RECORD,
@@ -29,11 +27,8 @@ from facechain.media.files.file_origin import (
     origin_of_each,
     real_faces_warning,
 )
-from facechain.media.files.file_sources import read_path
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
-from facechain.media.files.synced import make_folders
-from facechain.media.files.zip_archive import is_archive_name
 from facechain.media.formats.identification import SUFFIXES
 from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
@@ -41,6 +36,11 @@ from facechain.media.watermark.registration_code import (
     Numbering,
     watermark_code,
 )
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.file_names import ORIGIN_FILE
+from facechain.system.files.file_sources import read_path
+from facechain.system.files.synced import make_folders
+from facechain.system.files.zip_archive import is_archive_name
 
 from .marker import Marker
 from .refuse_anonymized_images import anonymized_image_error

@@ -10,14 +10,14 @@ from typing import Any
 
 from facechain.media.errors import MarkError
 from facechain.media.formats.identification import format_of
+from facechain.media.marks.facts.fact_types import Certificate, ManifestFacts, Presence
+from facechain.media.marks.facts.reader import read_facts
+from facechain.media.marks.facts.trust_lists import NO_TRUST, TrustLists
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
 from facechain.media.watermark.reading import read_in_file
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 from .c2pa_reader import C2paStore, open_context, read_store
-from .facts.fact_types import Certificate, ManifestFacts, Presence
-from .facts.reader import read_facts
-from .facts.trust_lists import NO_TRUST, TrustLists
 from .manifest_parser import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
 from .source_images import read_newest_watermark
 

@@ -16,6 +16,9 @@ from typing import Final
 from facechain.media.errors import MarkError
 from facechain.media.formats.chunks import COMMENT, SEGMENT_BYTES_MAX, jpeg_segment
 from facechain.media.formats.identification import JPEG, PNG, WEBP, format_of
+from facechain.media.marks.facts.generator_labels import NOVELAI, is_prompt_field, read_labels
+from facechain.media.marks.facts.prompt_free_fields import is_harmless, is_harmless_property
+from facechain.media.marks.facts.prompts_hidden_in_pixels import locate_hidden_text
 from facechain.media.metadata import xmp
 from facechain.media.metadata.blocks import BLOCKS_MAX, MetadataBlock, MetadataKind, edit_blocks, find_blocks
 from facechain.media.metadata.exif import without_texts
@@ -28,9 +31,6 @@ from facechain.media.reencoding.edit_result import EditedFile
 from facechain.media.reencoding.reencode import reencode
 
 from .c2pa_reader import C2paStore
-from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
-from .facts.prompt_free_fields import is_harmless, is_harmless_property
-from .facts.prompts_hidden_in_pixels import locate_hidden_text
 from .manifest_parser import find_store
 
 EMBEDDED_IMAGES_MAX: Final = 16

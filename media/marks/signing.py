@@ -19,12 +19,16 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.errors import CertificateError, MarkError, SigningError
+from facechain.media.marks.signatures.finish_manifest import finish_manifest
+from facechain.media.marks.signatures.sign_command import (
+    SignCommandFailedError,
+    run_sign_command,
+    split_command,
+)
+from facechain.media.marks.signatures.time_stamps import TimeStampAuthorities
 
 from .c2pa_reader import open_context, read_store
 from .certificates import Certificates, check_not_expired, is_signed_by, signing_parameters
-from .signatures.finish_manifest import finish_manifest
-from .signatures.sign_command import SignCommandFailedError, run_sign_command, split_command
-from .signatures.time_stamps import TimeStampAuthorities
 
 
 class Signer:

@@ -12,14 +12,14 @@ from typing import Final
 
 from facechain.consensus.base.steps import Step
 from facechain.media.errors import MarkError
+from facechain.media.marks.facts.fact_types import Origin
+from facechain.media.marks.facts.origin_from_history import ORIGINS
+from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.metadata import xmp
 from facechain.media.metadata.blocks import MetadataKind, PacketTooLarge, edit_blocks
 from facechain.media.option_advice import AS_COMPOSITE, AS_GENERATED
 from facechain.media.reencoding.edit_result import EditedFile
 
-from .facts.fact_types import Origin
-from .facts.origin_from_history import ORIGINS
-from .facts.reader import read_manifest_facts
 from .source_type_reader import FIELD, SOURCES, read_sources, term_of
 from .xmp_writer import main_packet, put_packet
 

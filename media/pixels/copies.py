@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from facechain.media.errors import check_range
+from facechain.system.errors import check_range
 
 if TYPE_CHECKING:
     import numpy as np

@@ -15,7 +15,6 @@ from facechain.media.formats.identification import (
     FORMATS,
     GIF,
     JPEG,
-    MAX_FILE_BYTES,
     PNG,
     WEBP,
     Format,
@@ -23,6 +22,7 @@ from facechain.media.formats.identification import (
     describe_non_image,
     format_of,
 )
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
 
 MAX_SIDE_PIXELS: Final = 16_384
 MAX_PIXELS: Final = 100_000_000

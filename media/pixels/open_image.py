@@ -22,7 +22,7 @@ from facechain.media.formats.identification import (
     describe_non_image,
     format_of,
 )
-from facechain.media.system.install_advice import install_advice
+from facechain.system.install_advice import install_advice
 
 from .limits import COMPLETE_IMAGE, describe_rejection
 

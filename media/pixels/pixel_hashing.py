@@ -20,7 +20,7 @@ from facechain.consensus.base.hashing import sha256, tagged_hash
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.formats.chunks import png_chunks, webp_chunks
 from facechain.media.formats.identification import AVIF, FORMATS, HEIC, JPEG, PNG_SIGNATURE, WEBP, format_of
-from facechain.media.formats.identification import MAX_FILE_BYTES as MAX_FILE_BYTES  # noqa: PLC0414 - the limit of `decode_image`
+from facechain.system.files.bounded_read import MAX_FILE_BYTES as MAX_FILE_BYTES  # noqa: PLC0414 - the limit of `decode_image`
 
 from .frames import (
     decoding,

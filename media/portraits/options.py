@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Self
 
-from facechain.media.errors import ConfigError, check_range
+from facechain.system.errors import ConfigError, check_range
 
 ATTRIBUTES: Final[dict[str, dict[str, float]]] = {
     "age": {"0-2": 0, "3-9": 1, "10-19": 2, "20-29": 3, "30-49": 4, "50-69": 5, "70+": 6},

@@ -19,7 +19,7 @@ from facechain.consensus.statement import ABSENT, Statement, seed_commitment
 from facechain.media.built_in_generators import (
     is_provable,
 )
-from facechain.media.errors import ConfigError, ExplainedError
+from facechain.system.errors import ConfigError, ExplainedError
 
 from .options import PortraitOptions
 

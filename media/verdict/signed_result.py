@@ -22,7 +22,6 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.signing import NodeKey, Purpose, signed_message, verify_signature
-from facechain.media.errors import ExplainedError
 from facechain.media.marks.certificates import (
     is_for_claims,
     is_issued_under,
@@ -30,6 +29,7 @@ from facechain.media.marks.certificates import (
     pem_of,
     signing_parameters,
 )
+from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes

@@ -25,7 +25,7 @@ from typing import Final, Self
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.statement import seed_commitment
-from facechain.media.files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414 - this module defines its format
+from facechain.system.files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414 - this module defines its format
 
 CODE_BYTES: Final = 8
 COMMITMENT_BYTES: Final = 4

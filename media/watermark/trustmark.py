@@ -18,16 +18,12 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.media.errors import (
-    MarkError,
-    MissingPackageError,
-    WatermarkImpossibleError,
-    WatermarkSizeError,
-)
+from facechain.media.errors import MarkError, WatermarkImpossibleError, WatermarkSizeError
 from facechain.media.option_advice import WITHOUT_WATERMARK
 from facechain.media.pixels.pixel_hashing import Pixels
-from facechain.media.system.command_lines import quote_program
-from facechain.media.system.install_advice import install_advice
+from facechain.system.command_lines import quote_program
+from facechain.system.errors import MissingPackageError
+from facechain.system.install_advice import install_advice
 
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.media.errors import MarkError, MissingPackageError
-from facechain.media.system.processes import process_wide_lock
+from facechain.media.errors import MarkError
+from facechain.system.errors import MissingPackageError
+from facechain.system.processes import process_wide_lock
 
 if TYPE_CHECKING:
     from facechain.media.pixels.pixel_hashing import Pixels

@@ -6,10 +6,9 @@ import asyncio
 import logging
 from typing import Final
 
+from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.index.block_index import BLOCKS_READ_MAX
-
-from .base.lanes import Lane, in_lane
-from .handlers.server_config_and_context import ApiContext
 
 PAUSE_SECONDS: Final = 1.0
 YIELD_SECONDS: Final = 0.1

@@ -16,25 +16,25 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from facechain.consensus.base.errors import ConsensusError
+from facechain.node.api.auth.admin_access import token_required
+from facechain.node.api.auth.cross_origin import check_own_origin
+from facechain.node.api.auth.named_tokens import Scope
+from facechain.node.api.auth.token_file import carries_token
+from facechain.node.api.base.error_responses import ApiProblem, problem_of, try_again
+from facechain.node.api.base.http_caching import not_modified_or, with_range
+from facechain.node.api.base.image_file_storage import storage_unavailable
+from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.base.limits import CROWDED_BODY_BYTES, CROWDED_RATE_FACTOR, WATCHED_RESPONSE_BYTES
+from facechain.node.api.base.parameters import RATE_FACTOR, check_query_names
+from facechain.node.api.base.route_types import Access
+from facechain.node.api.handlers.cors import set_sharing_headers
+from facechain.node.api.handlers.server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
 from facechain.node.chain.chain_writer import StorePaused
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
 from facechain.node.store.errors import StoreError
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from facechain.node.wire.stall_limit import sent_bytes, stall_limit
 
-from .auth.admin_access import token_required
-from .auth.cross_origin import check_own_origin
-from .auth.named_tokens import Scope
-from .auth.token_file import carries_token
-from .base.error_responses import ApiProblem, problem_of, try_again
-from .base.http_caching import not_modified_or, with_range
-from .base.image_file_storage import storage_unavailable
-from .base.lanes import Lane, in_lane
-from .base.limits import CROWDED_BODY_BYTES, CROWDED_RATE_FACTOR, WATCHED_RESPONSE_BYTES
-from .base.parameters import RATE_FACTOR, check_query_names
-from .base.route_types import Access
-from .handlers.cors import set_sharing_headers
-from .handlers.server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
 from .routes import ROUTES
 
 _log = logging.getLogger(__name__)

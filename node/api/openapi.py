@@ -7,10 +7,10 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from facechain.consensus.enums_and_permissions import Role
+from facechain.node.api.base.error_responses import PROBLEM_MEDIA_TYPE
+from facechain.node.api.base.json_schema_helpers import BINARY, NUMBER, TEXT, Schema
+from facechain.node.api.base.route_types import Access, Query, Route
 
-from .base.error_responses import PROBLEM_MEDIA_TYPE
-from .base.json_schema_helpers import BINARY, NUMBER, TEXT, Schema
-from .base.route_types import Access, Query, Route
 from .descriptions import ERROR_CODES, FIELDS, OPERATIONS
 from .response_schemas import ANSWERS, COMPONENTS
 from .routes import JSON, ROUTES

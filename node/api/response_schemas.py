@@ -9,7 +9,18 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import Final
 
-from .base.json_schema_helpers import FLAG, HEX, NUMBER, REAL, TEXT, Schema, maybe, named, record, some
+from facechain.node.api.base.json_schema_helpers import (
+    FLAG,
+    HEX,
+    NUMBER,
+    REAL,
+    TEXT,
+    Schema,
+    maybe,
+    named,
+    record,
+    some,
+)
 
 _VERSION: Final = {"id": HEX, "title": maybe(TEXT), "author": HEX, "version": NUMBER, "time_ms": NUMBER}
 _NONCE: Final[Schema] = {**NUMBER, "format": "uint64", "maximum": 2**64 - 1}

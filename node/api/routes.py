@@ -10,9 +10,7 @@ from typing import Final
 
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
 from facechain.media.formats.identification import FORMATS
-from facechain.node.wire.limits import BAN_SECONDS
-
-from .base.limits import (
+from facechain.node.api.base.limits import (
     BAN_SECONDS_MAX,
     BLOCKS_PER_PAGE_MAX,
     DATA_SETS_PER_PAGE_MAX,
@@ -23,7 +21,17 @@ from .base.limits import (
     SEARCH_CHARACTERS_MAX,
     STAGES_PER_PAGE_MAX,
 )
-from .base.route_types import Access, Handler, Query, Route
+from facechain.node.api.base.route_types import Access, Handler, Query, Route
+from facechain.node.api.handlers.batch_downloads import get_batch_proof, get_batch_table, get_batch_zip
+from facechain.node.api.handlers.bulk_downloads import post_download_objects
+from facechain.node.api.handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
+from facechain.node.api.handlers.detection import post_detect
+from facechain.node.api.handlers.event_stream import get_events
+from facechain.node.api.handlers.parse_fingerprints_and_watermarks import ALGORITHMS
+from facechain.node.api.handlers.upload_policy import post_references
+from facechain.node.api.views.batch_listings import STEPS
+from facechain.node.wire.limits import BAN_SECONDS
+
 from .handlers import attachments, faces, uploaded_pieces
 from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
@@ -34,14 +42,6 @@ from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
 from .handlers import register_images as images
 from .handlers import write_handlers as write
-from .handlers.batch_downloads import get_batch_proof, get_batch_table, get_batch_zip
-from .handlers.bulk_downloads import post_download_objects
-from .handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
-from .handlers.detection import post_detect
-from .handlers.event_stream import get_events
-from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
-from .handlers.upload_policy import post_references
-from .views.batch_listings import STEPS
 
 MATCHES: Final = Query(name="maxResults", about="maximum number of results", minimum=1, maximum=2**31)
 ONE_HASH: Final = "^[0-9a-fA-F]{64}$"

@@ -13,12 +13,11 @@ from itertools import cycle
 from typing import Final
 
 from facechain.consensus.payloads import ImageBatch
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.image_store.due.attachment_status import DueDeletion
 from facechain.node.image_store.due.label_status import parts_of
-
-from .base.chain_snapshot import ChainSnapshot
-from .base.image_file_storage import ImageFileStore
-from .handlers.server_config_and_context import ApiContext
 
 log = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from facechain.media.system.resources import set_malloc_options
+from facechain.system.resources import set_malloc_options
 
 M_TRIM_THRESHOLD: Final = -1
 M_MMAP_THRESHOLD: Final = -3

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from facechain.media.system.resources import allow_open_files, open_files_max
+from facechain.system.resources import allow_open_files, open_files_max
 
 WANTED: Final = 65_536
 """How many open files a node asks to be allowed. It asks for the system's hard limit instead if that is lower."""

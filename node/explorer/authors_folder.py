@@ -9,11 +9,11 @@ from typing import Any
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.payloads import ImageBatch
 from facechain.media.dataset.file_list import ListedFile
-from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import stage_details
 from facechain.node.api.views.served_folder import README_BYTES, ServedFolder, file_rule, served_folder
+from facechain.system.errors import FileRejected
 
 from .file_groups import FileGroup, groups_of
 from .image_grid import is_published_file

@@ -20,7 +20,6 @@ from facechain.consensus.statement import BatchHeader, Statement
 from facechain.media.built_in_generators import (
     is_provable,
 )
-from facechain.media.errors import ConfigError
 from facechain.media.portraits.labels import person_attributes, portrait_request
 from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
 from facechain.media.portraits.recipe import PortraitRecipe
@@ -28,6 +27,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.base.sized_cache import SizedCache
 from facechain.node.proofs.revocation_status import RevocationReader
+from facechain.system.errors import ConfigError
 
 if TYPE_CHECKING:
     import numpy as np

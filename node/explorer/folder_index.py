@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.served_folder import ServedFolder
+from facechain.system.errors import FileRejected
 
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.served_folder import served_folder
+from facechain.system.errors import FileRejected
 
 from .folder_index import folder_index
 from .image_grid import is_public_image

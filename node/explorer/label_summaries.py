@@ -14,9 +14,9 @@ from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
 from facechain.media.dataset.table import encode_rows
 from facechain.media.dataset.table_summary import summarize_table
-from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.system.errors import FileRejected
 
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts

@@ -13,7 +13,6 @@ from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Handler
 
 from facechain.consensus.audit.not_found_reliability import why_cut_off
-from facechain.media.system.command_lines import quote_url
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.parameters import receiving_body
 from facechain.node.api.handlers.data_set_handlers import link_to, public_address
@@ -22,6 +21,7 @@ from facechain.node.api.views.node_status import live_status
 from facechain.node.proofs.key_names import names_of
 from facechain.node.settings.value_types import PEER_PORT, Endpoint
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.system.command_lines import quote_url
 
 from .link_redirects import link_redirect
 from .rendering import render

@@ -8,9 +8,9 @@ from functools import partial
 from typing import Final
 
 from facechain.media.dataset.file_list import ListedFile
-from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.served_folder import ServedFolder
+from facechain.system.errors import FileRejected
 
 from .set_indexes import PageIndexes
 

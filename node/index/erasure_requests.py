@@ -22,10 +22,10 @@ from facechain.consensus.enums_and_permissions import Kind, Role
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import ERASURE_TAG, Erasure
-from facechain.media.system.file_access import open_descriptor, sync_descriptor, sync_folder
 from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.store.interface import Reader
 from facechain.node.store.schema import Table
+from facechain.system.file_access import open_descriptor, sync_descriptor, sync_folder
 
 SEARCHED_KEPT: Final = 1_024
 """Number of block hashes remembered as points up to which the chain has been searched for erasure requests.

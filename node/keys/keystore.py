@@ -27,8 +27,8 @@ from facechain.consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode, ReportedError
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.system.users import real_uid
 from facechain.node.repair_advice import damaged_key
+from facechain.system.users import real_uid
 
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key

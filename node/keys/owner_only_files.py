@@ -1,7 +1,7 @@
 """Creates and reads files that only their owner may access, such as key files.
 
 A file is created atomically with mode 0600 and never overwrites another. Reading fails if other users have
-access; `media.files.permissions` has the exceptions for containers.
+access; `system.files.permissions` has the exceptions for containers.
 """
 
 import os
@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import ReportedError
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.permissions import describe_open, how_to_close, make_private
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.permissions import describe_open, how_to_close, make_private
+from facechain.system.files.synced import make_folders
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700

@@ -10,7 +10,7 @@ import unicodedata
 from contextlib import suppress
 from typing import Final
 
-from facechain.media.files.text_decoding import decode_text
+from facechain.system.files.text_decoding import decode_text
 
 _SPECIAL_SPACE: Final = re.compile("[\u00a0\u2000-\u200a\u202f\u205f\u3000]")
 _CONTROL: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f]")

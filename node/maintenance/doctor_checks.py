@@ -18,16 +18,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.files.image_finder import join_names
-from facechain.media.files.permissions import how_to_close
 from facechain.media.marks.signatures.certificate_files import CertificateFiles
-from facechain.media.system.install_advice import (
-    installed_onnx_runtimes,
-    installed_opencv,
-    onnx_runtime_repair_advice,
-    opencv_repair_advice,
-)
-from facechain.media.system.resources import free_inodes
-from facechain.media.system.users import is_root
 from facechain.node.base.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.repair_advice import add_peer_command, command_in, copy_from_backup, damaged_key
@@ -46,6 +37,15 @@ from facechain.node.settings.signing_certificates import (
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.instance_lock import LOCK_NAME
 from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.system.files.permissions import how_to_close
+from facechain.system.install_advice import (
+    installed_onnx_runtimes,
+    installed_opencv,
+    onnx_runtime_repair_advice,
+    opencv_repair_advice,
+)
+from facechain.system.resources import free_inodes
+from facechain.system.users import is_root
 
 from .doctor_bucket_checks import examine_bucket
 from .doctor_findings import DoctorFinding, good, problem, warning

@@ -6,9 +6,9 @@ import shlex
 from collections.abc import Iterator
 
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.files.short_files import find_short
 from facechain.node.repair_advice import lost_files
 from facechain.node.settings.data_dir import DataDir
+from facechain.system.files.short_files import find_short
 
 from .doctor_findings import DoctorFinding, warning
 

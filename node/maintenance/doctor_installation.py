@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import advice_of
-from facechain.media.errors import MissingPackageError
-from facechain.media.system.install_advice import installed_onnx_runtimes, reinstall_advice
-from facechain.media.system.platforms import IS_POSIX
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import belongs_to_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
+from facechain.system.errors import MissingPackageError
+from facechain.system.install_advice import installed_onnx_runtimes, reinstall_advice
+from facechain.system.platforms import IS_POSIX
 
 from .doctor_checks import examine_onnx_runtime, examine_opencv
 from .doctor_findings import DoctorFinding, good, problem, warning

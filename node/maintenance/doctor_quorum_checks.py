@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
-from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.repair_advice import command_in
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
@@ -29,6 +28,7 @@ from facechain.node.settings.quorum_advice import (
     quorum_concern,
     revoke_stolen_command,
 )
+from facechain.system.role_advice import mining_role_advice
 
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS
 from .doctor_findings import DoctorFinding, good, problem, warning

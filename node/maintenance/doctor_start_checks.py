@@ -18,6 +18,7 @@ from facechain.media.marks.facts.trust_lists import load_trust_lists
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.keys.keystore import SUFFIX, AnyKey, KeyRefused, inspect_key_file, read_key_file
 from facechain.node.keys.node_key import NODE_KEY_FILE
+from facechain.node.maintenance.backups.loss_plan import describe_loss
 from facechain.node.repair_advice import PRUNED_SETS, Notice, damaged_key
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.data_dir import DataDir
@@ -29,7 +30,6 @@ from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION
 from facechain.node.wire.tls import open_identity, server_context
 
-from .backups.loss_plan import describe_loss
 from .doctor_findings import DoctorFinding, problem, warning
 from .errors import MaintenanceRefused
 from .lost_blocks import empty_chain

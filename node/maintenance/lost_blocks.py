@@ -17,8 +17,6 @@ from facechain.consensus.base.kv import MissingNode
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import Genesis
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.files.synced import make_folders
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.final_block import FinalBlockRecord
 from facechain.node.index.chain_index import TIP_KEY, ChainReader
@@ -30,6 +28,8 @@ from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
+from facechain.system.files.atomic_write import sync_folder
+from facechain.system.files.synced import make_folders
 
 from .errors import MaintenanceRefused
 from .open_store import ReadOnlyStore

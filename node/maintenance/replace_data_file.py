@@ -11,13 +11,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.system.file_access import sync_path, unless_refused
-from facechain.media.system.resources import free_bytes
-from facechain.media.system.users import set_mode
 from facechain.node.store.backup_marker import release_backup
 from facechain.node.store.errors import INTACT
 from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
+from facechain.system.file_access import sync_path, unless_refused
+from facechain.system.files.atomic_write import sync_folder
+from facechain.system.resources import free_bytes
+from facechain.system.users import set_mode
 
 from .errors import MaintenanceRefused, StoreDamage
 from .open_store import ReadOnlyStore

@@ -33,8 +33,6 @@ from facechain.consensus.state import TREES, StateView, state_root, sub_roots
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS
 from facechain.consensus.validation import check_body, check_header, check_seal
-from facechain.media.files.atomic_write import staged
-from facechain.media.files.synced import make_folders
 from facechain.node.index.block_store import write_header_and_body
 from facechain.node.index.chain_index import (
     BODY_DECODE_BYTES_MAX,
@@ -63,6 +61,8 @@ from facechain.node.store.meta_keys import (
     stored_number,
 )
 from facechain.node.store.schema import Table, height_key
+from facechain.system.files.atomic_write import staged
+from facechain.system.files.synced import make_folders
 
 from .errors import MaintenanceRefused, SnapshotDamage, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore

@@ -12,11 +12,11 @@ import signal
 from pathlib import Path
 from typing import Final
 
-from facechain.media.system.file_access import open_descriptor
-from facechain.media.system.file_locks import lock_byte
-from facechain.media.system.processes import fork
-from facechain.media.system.signals import posix_signal
 from facechain.node.store.errors import StoreBusy
+from facechain.system.file_access import open_descriptor
+from facechain.system.file_locks import lock_byte
+from facechain.system.processes import fork
+from facechain.system.signals import posix_signal
 
 LOCK_FILE: Final = "lock.mdb"
 """LMDB's lock file. Each reading process locks the byte at the offset of its process id."""

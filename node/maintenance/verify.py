@@ -13,6 +13,8 @@ from typing import Final
 from facechain.consensus.params import Genesis
 from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.index.pruned_body import PRUNED_ROWS_KEY
+from facechain.node.maintenance.backups.contents import inspect_backup, is_backup
+from facechain.node.maintenance.backups.lost_uploads import LostUploads
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import INTACT, NOTHING, StoreCorrupt
 from facechain.node.store.interface import Reader
@@ -29,8 +31,6 @@ from facechain.node.store.meta_keys import (
 )
 from facechain.node.store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
 
-from .backups.contents import inspect_backup, is_backup
-from .backups.lost_uploads import LostUploads
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from facechain.consensus.params import Genesis
+from facechain.node.maintenance.backups.lost_uploads import LostUploads
 from facechain.node.store.interface import Reader
 
-from .backups.lost_uploads import LostUploads
 from .progress import Progress
 
 

@@ -9,9 +9,9 @@ from typing import Final, TypeVar
 import lmdb
 
 from facechain.consensus.base.kv import Bucket, Delta
-from facechain.media.files.temporary import temporary_folder
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_store import NEW_FORMAT
+from facechain.system.files.temporary import temporary_folder
 
 ResultT = TypeVar("ResultT")
 

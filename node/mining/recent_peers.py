@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 
 FILE_NAME: Final = "recent-peers.json"
 FORMAT: Final = "facechain-recent-peers-1"

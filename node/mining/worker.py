@@ -23,7 +23,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from facechain.media.system.resources import lower_priority
+from facechain.system.resources import lower_priority
 
 from .backends import MiningBackend, NonceSearchFunction, open_search
 from .hashlib_nonce_search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search

@@ -12,15 +12,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from facechain.node.base.clocks import monotonic_ms
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_entry import Endpoint
+from facechain.node.peers.rules.address_relay import relay_targets
+from facechain.node.peers.rules.clock_offsets import ClockOffsets
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.wire.address_groups import may_advertise
 from facechain.node.wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
 
 from .peer_link_and_send_queue import PeerLink
-from .rules.address_book import AddressBook
-from .rules.address_entry import Endpoint
-from .rules.address_relay import relay_targets
-from .rules.clock_offsets import ClockOffsets
 
 CLOCK_WARNING_INTERVAL_MS: Final = 600_000
 """Minimum interval between log warnings that this node's clock is wrong."""

@@ -13,6 +13,11 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from facechain.node.base.bounded_dict import put_bounded
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_entry import Endpoint
+from facechain.node.peers.rules.bans import BanList
+from facechain.node.peers.rules.eviction import InboundPeer, choose_to_evict
+from facechain.node.peers.rules.metric_counters import PeerCounts
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.wire.address_groups import canonical_host, host_and_port, network_group
 from facechain.node.wire.connection import PeerConnection
@@ -20,11 +25,6 @@ from facechain.node.wire.errors import DisconnectReason, HandshakeError, WireErr
 from facechain.node.wire.limits import PROTOCOL_BAN_SECONDS
 
 from .peer_link_and_send_queue import PeerLink
-from .rules.address_book import AddressBook
-from .rules.address_entry import Endpoint
-from .rules.bans import BanList
-from .rules.eviction import InboundPeer, choose_to_evict
-from .rules.metric_counters import PeerCounts
 
 KEYS_MAX: Final = 1_024
 """Maximum number of peer addresses for which this node remembers the public key of the node that answered."""

@@ -19,6 +19,7 @@ from functools import partial
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.base.saved_times import is_recent
+from facechain.node.peers.rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire.address_groups import host_and_port
 from facechain.node.wire.connection import PeerConnection
@@ -31,7 +32,6 @@ from facechain.node.wire.transport import connect
 from .admission import KEYS_MAX, OTHER_NETWORK, PeerAdmission
 from .message_loop import MessageLoop
 from .rules import address_entry as peer_entry
-from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 
 POLL_SECONDS = 0.25
 

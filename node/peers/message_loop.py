@@ -24,6 +24,10 @@ from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.exchange.peer_message_dispatch import ImageExchange
 from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.peers.rules.address_entry import Endpoint
+from facechain.node.peers.rules.clock_offsets import ClockOffsets
+from facechain.node.peers.rules.duplicate_connections import CloneWatch, newer_stays
+from facechain.node.peers.rules.outbound import DialKind
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
 from facechain.node.sync.limits_and_peer_state import DEFAULT_LIMITS
 from facechain.node.sync.low_work_header_check import SALT_BYTES, HeaderRules
@@ -41,10 +45,6 @@ from .chain_bridge import ChainBridge
 from .message_dispatch import MessageDispatcher
 from .peer_link_and_send_queue import PeerLink
 from .recent_statements import RecentStatements
-from .rules.address_entry import Endpoint
-from .rules.clock_offsets import ClockOffsets
-from .rules.duplicate_connections import CloneWatch, newer_stays
-from .rules.outbound import DialKind
 
 DETAIL_CHARACTERS_MAX = 200
 

@@ -21,6 +21,8 @@ from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.comparison_thumbnails import References
 from facechain.node.image_store.storage.mirror_policy import MirrorPolicy
 from facechain.node.image_store.storage.s3_files import BucketFiles
+from facechain.node.peers.rules.address_entry import Endpoint
+from facechain.node.peers.rules.outbound import OutboundPlan, OutboundPolicy
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.exposure import is_closed
 from facechain.node.store.errors import StoreError
@@ -38,8 +40,6 @@ from .message_loop import MessageLoop
 from .operator_commands import PeerAdmin
 from .own_hostname_resolver import follow_name
 from .persistence import SECRET_BYTES, load_stored_peers, save_peer_snapshot, take_peer_snapshot
-from .rules.address_entry import Endpoint
-from .rules.outbound import OutboundPlan, OutboundPolicy
 
 SAVE_SECONDS = 30.0
 

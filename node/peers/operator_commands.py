@@ -9,15 +9,15 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from facechain.node.peers.rules.address_entry import AddressEntry, Endpoint
+from facechain.node.peers.rules.bans import Ban
+from facechain.node.peers.rules.metric_counters import BY_OPERATOR, PeerCounts
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.sync.actions import PeerId
 from facechain.node.wire.errors import DisconnectReason, WireError
 
 from .admission import PeerAdmission
 from .peer_link_and_send_queue import PeerLink
-from .rules.address_entry import AddressEntry, Endpoint
-from .rules.bans import Ban
-from .rules.metric_counters import BY_OPERATOR, PeerCounts
 
 
 class TooManyPeers(Exception):

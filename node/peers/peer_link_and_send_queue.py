@@ -10,6 +10,9 @@ import logging
 from collections import deque
 from dataclasses import dataclass, field
 
+from facechain.node.peers.rules.address_entry import Endpoint
+from facechain.node.peers.rules.address_relay import AddressAllowance
+from facechain.node.peers.rules.outbound import DialKind
 from facechain.node.sync.actions import PeerId
 from facechain.node.wire.address_groups import host_and_port
 from facechain.node.wire.connection import PeerConnection
@@ -30,10 +33,6 @@ from facechain.node.wire.messages import (
     SetFiles,
     Statements,
 )
-
-from .rules.address_entry import Endpoint
-from .rules.address_relay import AddressAllowance
-from .rules.outbound import DialKind
 
 OUTBOX_MESSAGES_MAX = 4_096
 """Maximum number of messages queued for one peer.

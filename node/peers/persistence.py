@@ -16,15 +16,14 @@ from typing import Final
 
 from facechain.consensus.base.encoding import U16, as_array, as_list, as_text, as_uint, pack, unpack
 from facechain.consensus.base.errors import DecodeError
+from facechain.node.peers.rules.address_book import AddressBook
+from facechain.node.peers.rules.address_entry import AddressEntry, Endpoint, RandomSource
+from facechain.node.peers.rules.bans import Ban, BanList
 from facechain.node.settings.value_types import PeerPattern
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Store, Writer
 from facechain.node.store.schema import Table
 from facechain.node.wire.limits import MAX_ANCHORS, MAX_HOST_BYTES
-
-from .rules.address_book import AddressBook
-from .rules.address_entry import AddressEntry, Endpoint, RandomSource
-from .rules.bans import Ban, BanList
 
 SECRET_BYTES: Final = 32
 SECRET_KEY: Final = b"secret"

@@ -20,7 +20,7 @@ from facechain.consensus.base.encoding import as_array, as_bytes, as_list, pack,
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.params import Genesis
-from facechain.media.files.atomic_write import Durability, write_file
+from facechain.system.files.atomic_write import Durability, write_file
 
 LinkCache = dict[tuple[bytes, AdministratorSet], CheckpointLink]
 """A cache of proofs that administrators signed a block as final (a checkpoint).

@@ -18,15 +18,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from facechain.media.files.permissions import is_private
-from facechain.media.system.other_users_files import (
-    home_of,
-    is_writable_by_others,
-    open_unredirected,
-    read_as_user,
-)
-from facechain.media.system.users import access_bits, effective_uid, is_root
 from facechain.node.keys.owner_only_files import FILE_MODE, UnsafePermissions
+from facechain.system.files.permissions import is_private
+from facechain.system.other_users_files import home_of, is_writable_by_others, open_unredirected, read_as_user
+from facechain.system.users import access_bits, effective_uid, is_root
 
 from .run_as_data_dir_owner import User, owner_of
 from .text_files import read_toml

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import CodedError
-from facechain.media.files.permissions import how_to_close
+from facechain.system.files.permissions import how_to_close
 
 APPLICATION: Final = "facechain"
 PRIVATE_MODE: Final = 0o700
@@ -184,7 +184,7 @@ class DataDir:
 
     def open_secrets(self) -> list[Path]:
         """Return the paths of the keys, tokens and folders that other users can access. A node refuses to use those."""
-        from facechain.media.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
+        from facechain.system.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
 
         paths = (path for pattern in _SECRETS for path in sorted(self.root.glob(pattern)) if path.exists())
         return [path for path in paths if not is_private(path, path.stat())]
@@ -196,8 +196,8 @@ class DataDir:
             DataDirError: a folder cannot be created or written, or other users can access the keys or the
                 store. The error then names all secrets that are open.
         """
-        from facechain.media.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
-        from facechain.media.files.synced import make_folders  # noqa: PLC0415 - as above
+        from facechain.system.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
+        from facechain.system.files.synced import make_folders  # noqa: PLC0415 - as above
 
         for folder in (self.root, self.store, self.keys):
             try:

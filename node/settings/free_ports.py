@@ -13,7 +13,7 @@ from collections.abc import Container
 from dataclasses import replace
 from typing import Final
 
-from facechain.media.files.atomic_write import write_file
+from facechain.system.files.atomic_write import write_file
 
 from .config import NodeConfig, render_config
 from .last_start import has_opened_ports, note_start

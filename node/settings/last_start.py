@@ -32,7 +32,7 @@ def note_start(
 
     Pass None during the first start, before any port is open.
     """
-    from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
+    from facechain.system.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
 
     content = {"version": VERSION, "api": api} | ({"has_peers": True} if has_peers else {})
     content |= {"public_url": public_url} if public_url else {}
@@ -41,7 +41,7 @@ def note_start(
 
 def note_mirror(layout: DataDir, *, is_mirror: bool) -> None:
     """Save whether the node has started as a mirror, which is the default of its next start."""
-    from facechain.media.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
+    from facechain.system.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
 
     if is_mirror or layout.mirror_file.exists():
         heading = (
@@ -132,7 +132,7 @@ def running_api(layout: DataDir) -> str | None:
     pid, address = announced.get("pid"), announced.get("api")
     if not isinstance(pid, int) or not isinstance(address, str):
         return None
-    from facechain.media.system.processes import ProcessId  # noqa: PLC0415 - most folders have no node
+    from facechain.system.processes import ProcessId  # noqa: PLC0415 - most folders have no node
 
     return None if ProcessId.of(pid) is None else _local_url(address)
 

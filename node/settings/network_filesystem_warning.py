@@ -6,7 +6,7 @@ import logging
 from pathlib import Path
 from typing import Final
 
-from facechain.media.system.resources import file_system_type
+from facechain.system.resources import file_system_type
 
 SHARES: Final = frozenset(
     {

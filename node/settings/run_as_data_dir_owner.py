@@ -20,8 +20,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from facechain.media.system.new_file_owner import creating_for
-from facechain.media.system.users import (
+from facechain.system.new_file_owner import creating_for
+from facechain.system.users import (
     become,
     effective_groups,
     effective_uid,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.params import Genesis
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 
 def has_other_administrators(genesis: Genesis, administrators: Collection[bytes], quorum: int) -> bool:

@@ -6,7 +6,7 @@ import re
 import tomllib
 from typing import Any, Final
 
-from facechain.media.files.text_decoding import decode_text, look_alike_advice, unreadable_byte
+from facechain.system.files.text_decoding import decode_text, look_alike_advice, unreadable_byte
 
 __all__ = ("decode_text", "read_toml", "unreadable_byte")
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.exit_codes import ExitCode
-from facechain.media.files.atomic_write import Durability, write_file
+from facechain.system.files.atomic_write import Durability, write_file
 
 from .errors import StoreError
 

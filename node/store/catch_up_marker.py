@@ -8,8 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.synced import make_folders
 
 from .backup_marker import BackupState, read_marker
 from .lmdb_file_check import DATA_NAME

@@ -11,10 +11,10 @@ import weakref
 from pathlib import Path
 from typing import Final, Self
 
-from facechain.media.files.locks import FILE_FLAGS
-from facechain.media.system.file_access import open_descriptor
-from facechain.media.system.file_locks import lock
-from facechain.media.system.processes import call_in_forked_children
+from facechain.system.file_access import open_descriptor
+from facechain.system.file_locks import lock
+from facechain.system.files.locks import FILE_FLAGS
+from facechain.system.processes import call_in_forked_children
 
 from .errors import StoreError, StoreLocked
 

@@ -13,8 +13,8 @@ from typing import Final
 import lmdb
 
 from facechain.consensus.base.steps import Step
-from facechain.media.system.resources import file_bytes_max
 from facechain.node.repair_advice import DOCTOR, FULL_STORE
+from facechain.system.resources import file_bytes_max
 
 from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file_check import DATA_NAME

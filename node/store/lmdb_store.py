@@ -17,10 +17,10 @@ from typing import Final, TypeVar
 
 import lmdb
 
-from facechain.media.files.atomic_write import staged
-from facechain.media.files.synced import make_folders
-from facechain.media.system.new_file_owner import creating_files
 from facechain.node.repair_advice import FULL_STORE
+from facechain.system.files.atomic_write import staged
+from facechain.system.files.synced import make_folders
+from facechain.system.new_file_owner import creating_files
 
 from .backup_marker import release_backup
 from .errors import StoreError, StoreFull, StoreSchema

@@ -21,7 +21,7 @@ from typing import Final, Self
 import aiohttp
 from aiohttp import WSCloseCode, WSMsgType, web
 
-from facechain.media.system.tcp_progress import tcp_progress
+from facechain.system.tcp_progress import tcp_progress
 
 from .codec import disconnect_frame
 from .deadline import Deadline

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from facechain.media.system.tcp_progress import TcpProgress
+from facechain.system.tcp_progress import TcpProgress
 
 PAUSE_SECONDS_MAX: Final = 20.0
 """The most time that a transfer can earn in advance. This is also the longest pause allowed in it."""

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
-from facechain.media.system.tcp_progress import tcp_progress
+from facechain.system.tcp_progress import tcp_progress
 
 LOWEST_BYTES_PER_SECOND: Final = 2_048
 """The minimum transfer rate. Each time this many bytes are transferred, the allowance grows by a second."""

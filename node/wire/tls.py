@@ -19,8 +19,8 @@ from cryptography.x509.oid import NameOID
 
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.hashing import sha256
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.permissions import describe_open, how_to_close, make_private
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.permissions import describe_open, how_to_close, make_private
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """File in the data directory with both the TLS private key and the certificate, so that they always match."""

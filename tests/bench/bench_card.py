@@ -36,7 +36,7 @@ from facechain.gan.faces.generation import DEFAULT_MICRO_BATCH, Renderer
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.faces.onnx_generator import TRIAL_IMAGES
 from facechain.gan.faces.portrait_options import portrait_codes
-from facechain.media.system.resources import usable_cores
+from facechain.system.resources import usable_cores
 from support.pretend_onnx_cuda import pretend_onnx_cuda
 
 SEED = bytes(range(32))

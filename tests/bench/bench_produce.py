@@ -23,7 +23,7 @@ import numpy as np
 from facechain.gan.batch.folder import encode_images
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
-from facechain.media.system.resources import usable_cores
+from facechain.system.resources import usable_cores
 from support.trial import synced_write_ms, trial_network
 
 NODES: Final = 3

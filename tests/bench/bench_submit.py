@@ -32,8 +32,8 @@ import numpy as np
 from PIL import Image
 from rounds import medians
 
-from facechain.media.files.synced import sync_tree
 from facechain.media.formats.chunks import png_chunk, png_chunks
+from facechain.system.files.synced import sync_tree
 from support.trial import Trial, children_seconds, synced_write_ms, trial_network
 
 COARSE: Final = 6

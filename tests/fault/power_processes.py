@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.cli.main import run
-from facechain.media.system import file_access
 from facechain.node.store.lmdb_store import LmdbStore
+from facechain.system import file_access
 
 CHANGES: Final = frozenset({"os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.truncate"})
 """The audit events that count as file operations, besides opening for writing, syncing, and a store's transactions."""

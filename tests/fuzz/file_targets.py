@@ -37,7 +37,6 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.dataset.file_list import FORMAT, FileList, ListedFile, encode_list
-from facechain.media.errors import FileRejected
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
 from facechain.node.keys.owner_only_files import FILE_MODE
@@ -46,6 +45,7 @@ from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
 from facechain.node.settings.config import SettingsError, load_config, render_config
 from facechain.node.settings.genesis_file import GenesisDocument, read_document
+from facechain.system.errors import FileRejected
 from support.chain import make_genesis, seed
 from support.folder_trees import list_of
 from support.pictures import make_picture

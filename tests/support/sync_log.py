@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from facechain.media.system import file_access
+from facechain.system import file_access
 
 
 class SyncLog:

@@ -11,7 +11,7 @@ import pytest
 from facechain.cli.main import COMMANDS, facechain, load
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("cli", "client", "consensus", "gan", "media", "node")
+PACKAGES = ("cli", "client", "consensus", "gan", "media", "node", "system")
 CITATION = re.compile(
     r"(?<![\w/.-])(docs|tests|docker)/|(?<!README)(?<!LICENSE-IMAGES)\.md\b|\b[Tt]he manual\b(?! peer)|CHANGELOG|CONTRIBUTING|Makefile"
     r"|constraints\.txt|pyproject\.toml|`make \w+`"

@@ -1,4 +1,4 @@
-"""The six folders are importable under one package, which costs little until somebody asks for more."""
+"""The seven folders are importable under one package, which costs little until somebody asks for more."""
 
 import subprocess
 import sys
@@ -20,7 +20,7 @@ def test_the_package_has_no_other_names() -> None:
     assert not hasattr(facechain, "version_info")
 
 
-@pytest.mark.parametrize("name", ["consensus", "media", "node", "gan", "client", "cli"])
+@pytest.mark.parametrize("name", ["consensus", "system", "media", "node", "gan", "client", "cli"])
 def test_folder_is_a_subpackage(name: str) -> None:
     module = import_module(f"facechain.{name}")
     assert module.__file__ is not None

@@ -35,9 +35,9 @@ from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.reader import Contents, DataSet, open_data_set, open_one_shard, stem_of
-from facechain.media.errors import MissingPackageError
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
+from facechain.system.errors import MissingPackageError
 
 from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch

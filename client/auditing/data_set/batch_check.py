@@ -31,8 +31,8 @@ from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorde
 from facechain.media.dataset.card_check import check_card
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.published_model import PublishedModel
-from facechain.media.errors import FileRejected
 from facechain.media.portraits.recipe import names_portraits
+from facechain.system.errors import FileRejected
 
 from .batch_proofs import ProofReader, lacks_own_list
 from .claimed_batch import is_misnamed

@@ -33,10 +33,10 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.forms import holds_many
 from facechain.media.dataset.reader import open_data_set
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_sources import read_path
 from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF, listed_folders
-from facechain.media.files.unreadable_forms import why_unreadable
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_sources import read_path
+from facechain.system.files.unreadable_forms import why_unreadable
 
 from .batch_download import portable_batch
 from .claimed_batch import is_fetched_part, named_in, own_proof_in, packed_records, records_in

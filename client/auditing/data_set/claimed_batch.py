@@ -19,8 +19,8 @@ from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import RECORD_BYTES
 from facechain.media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
-from facechain.media.errors import FileRejected
 from facechain.media.files.listed_paths import OWN_PROOF, OWN_REGISTRATION
+from facechain.system.errors import FileRejected
 
 from .batch_download import read_registered_batch
 

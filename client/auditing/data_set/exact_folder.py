@@ -26,11 +26,11 @@ from facechain.media.dataset.layout import (
     PUBLISHED_LABELS_FILE,
 )
 from facechain.media.dataset.reader import stem_of
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_junk_file
 from facechain.media.files.image_finder import join_names
-from facechain.media.files.tar_archive import TAR_SUFFIXES
-from facechain.media.files.zip_archive import ARCHIVE_SUFFIX
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import is_junk_file
+from facechain.system.files.tar_archive import TAR_SUFFIXES
+from facechain.system.files.zip_archive import ARCHIVE_SUFFIX
 
 from .claimed_batch import named_in
 

@@ -16,9 +16,9 @@ from facechain.consensus.base.errors import ConsensusError, DecodeError
 from facechain.media.dataset.forms import folder_of_shard
 from facechain.media.dataset.layout import PROOF_FILE
 from facechain.media.dataset.reader import open_data_set
-from facechain.media.errors import ExplainedError
-from facechain.media.files.file_sources import read_path
 from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.system.errors import ExplainedError
+from facechain.system.files.file_sources import read_path
 
 from .batch_proofs import named_by
 from .image_stream import decode_entries

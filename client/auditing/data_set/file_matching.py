@@ -18,10 +18,10 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE
 from facechain.media.dataset.reader import stem_of
-from facechain.media.errors import FileRejected
 from facechain.media.files.image_finder import join_names
 from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.media.verdict.record_match import is_file_of
+from facechain.system.errors import FileRejected
 
 from .image_stream import hash_entries
 from .label_comparison import LabelCheck, LabelComparison

@@ -15,10 +15,10 @@ from facechain.client.auditing.image.image_reading import AuditedImage, read_ima
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import UsageError
 from facechain.consensus.base.exit_codes import advice_of
-from facechain.media.errors import FileRejected
 from facechain.media.pixels.png_batch_decoder import is_bare
 from facechain.media.verdict.examine_group import examine_plain, hash_group
-from facechain.media.workers.worker_calls import WORKERS, WorkerCalls
+from facechain.system.errors import FileRejected
+from facechain.system.workers.worker_calls import WORKERS, WorkerCalls
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_inputs import AuditInput

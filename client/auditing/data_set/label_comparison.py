@@ -20,8 +20,8 @@ from facechain.media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED
 from facechain.media.dataset.people import PERSON_ID
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
 from facechain.media.dataset.table import CLUSTER, TABLE_BYTES_MAX
-from facechain.media.errors import FileRejected
 from facechain.media.files.image_finder import join_names
+from facechain.system.errors import FileRejected
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -28,13 +28,13 @@ from facechain.media.dataset.file_kinds import FileKind, kind_of
 from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, shard_holding
 from facechain.media.dataset.reader import Entry
 from facechain.media.dataset.shards import ShardForm, images_in_shard, shard_form
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_names import is_junk_file, is_system_file
-from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
-from facechain.media.files.unreadable_forms import POINTER, why_unreadable
 from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.media.verdict.record_match import is_file_of
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_names import is_junk_file, is_system_file
+from facechain.system.files.file_sources import HEAD_BYTES
+from facechain.system.files.unreadable_forms import POINTER, why_unreadable
 
 from .claimed_batch import is_misnamed
 from .file_matching import Match, Stray

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import ExitCode, UsageError
-from facechain.media.files.bounded_read import read_bounded
+from facechain.system.files.bounded_read import read_bounded
 
 if TYPE_CHECKING:
     from facechain.media.verdict.signed_result import SignedResult

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import UsageError
-from facechain.media.files.unreadable_forms import why_unreadable
 from facechain.media.verdict.examine_image import AuditedImage, examine_image, hash_image
+from facechain.system.files.unreadable_forms import why_unreadable
 
 if TYPE_CHECKING:
     from facechain.media.pixels.pixel_hashing import Pixels
@@ -34,8 +34,8 @@ def registered_pixels(image: AuditedImage | None, pixel_hash: bytes) -> Pixels |
 
 def read_image_file(path: Path) -> bytes:
     """Read an image file, stopping one byte past the size limit so that an oversized file can be detected."""
-    from facechain.media.files.bounded_read import read_bounded
     from facechain.media.pixels.pixel_hashing import MAX_FILE_BYTES
+    from facechain.system.files.bounded_read import read_bounded
 
     with path.open("rb") as file:
         return read_bounded(file, MAX_FILE_BYTES)

@@ -23,10 +23,10 @@ from facechain.media.matching.comparison import Comparison, compare, compare_fil
 from facechain.media.pixels import pixel_hashing
 from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
 from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits, portrait_recipe
-from facechain.media.system.processes import process_wide_lock
 from facechain.media.verdict.cutout_search import search_cutouts
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from facechain.node.base.bounded_dict import put_bounded
+from facechain.system.processes import process_wide_lock
 
 from .published_seed import published_seed
 from .registration_evidence import CLAIMS_MAX

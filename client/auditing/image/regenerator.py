@@ -34,7 +34,6 @@ from facechain.consensus.audit.model_terms import has_declared_origin
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import sha256
-from facechain.media.errors import ExplainedError, FileRejected
 from facechain.media.portraits.recipe import (
     CannotRegenerate,
     PortraitRecipe,
@@ -43,8 +42,9 @@ from facechain.media.portraits.recipe import (
     names_portraits,
     portrait_recipe,
 )
-from facechain.media.system.resources import usable_cores
 from facechain.media.verdict.examine_image import examine_image
+from facechain.system.errors import ExplainedError, FileRejected
+from facechain.system.resources import usable_cores
 
 from .image_reading import read_image, registered_pixels
 from .published_seed import published_seed

@@ -16,7 +16,7 @@ from facechain.client.base.hash_parsing import parse_hash
 from facechain.client.base.node_url import base_url, without_credentials
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.dataset.link import usable_mirrors
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 
 FORMAT: Final = "facechain-fetched-1"
 

@@ -38,7 +38,7 @@ async def sync_headers(
         NoTrustAnchor: the node's chain conflicts with that checkpoint. The file is not changed.
     """
     from facechain.consensus.audit.chain_choice import TrustAnchors, choose_checkpoint
-    from facechain.media.files.atomic_write import write_durably
+    from facechain.system.files.atomic_write import write_durably
 
     from .cut_off import cut_off_warning
     from .node_checkpoints import ask_checkpoints

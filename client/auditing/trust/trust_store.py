@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError, UsageError
 from facechain.client.base.hash_parsing import read_digest
-from facechain.media.files.atomic_write import write_durably
 from facechain.node.settings.data_dir import known_network
+from facechain.system.files.atomic_write import write_durably
 
 from .untrusted_chain import HeaderFromFuture
 

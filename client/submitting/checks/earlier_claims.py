@@ -22,7 +22,7 @@ from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.image_groups import describe_groups, group_images
 from facechain.media.dataset.shards import read_shard
 from facechain.media.files.listed_paths import with_folders
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

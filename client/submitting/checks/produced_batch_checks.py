@@ -26,8 +26,8 @@ from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
 from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
-from facechain.media.errors import ExplainedError
 from facechain.node.settings.data_dir import DataDir
+from facechain.system.errors import ExplainedError
 
 from .daily_quota import ASK_SECONDS
 

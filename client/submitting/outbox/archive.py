@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.client.base.errors import RefusedError
-from facechain.media.files.atomic_write import sync_folder
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import sync_folder
+from facechain.system.files.synced import make_folders
 
 from .store import PRIVATE_MODE, Outbox, OutboxBatch, shared_outbox
 

@@ -28,7 +28,7 @@ from facechain.consensus.payloads import KeyRotate, Retract, RoleApproval, RoleP
 from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 
 from .archive import with_archived
 from .sequence_numbers import status_if_held

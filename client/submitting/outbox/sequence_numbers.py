@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import NotFoundError
 from facechain.client.base.responses import Receipt
-from facechain.media.files.locks import file_lock
+from facechain.system.files.locks import file_lock
 
 from .store import shared_outbox
 

@@ -53,12 +53,12 @@ from facechain.media.built_in_generators import (
 from facechain.media.dataset.label_digest import DIGEST_DETAIL
 from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.dataset.title import title_in
-from facechain.media.files.atomic_write import sync_folder, write_durably, write_file
-from facechain.media.files.locks import file_lock
-from facechain.media.files.synced import make_folders
-from facechain.media.files.temporary import is_temporary, temporary_folder
-from facechain.media.system.command_lines import join_words
 from facechain.node.repair_advice import command_in
+from facechain.system.command_lines import join_words
+from facechain.system.files.atomic_write import sync_folder, write_durably, write_file
+from facechain.system.files.locks import file_lock
+from facechain.system.files.synced import make_folders
+from facechain.system.files.temporary import is_temporary, temporary_folder
 
 if TYPE_CHECKING:
     from facechain.client.batch.provenance_stages import StageDraft

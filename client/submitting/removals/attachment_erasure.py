@@ -31,8 +31,8 @@ from facechain.media.dataset.attachments import (
 )
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.folder_listing import counted_files
-from facechain.media.errors import FileRejected
-from facechain.media.system.command_lines import quote_url
+from facechain.system.command_lines import quote_url
+from facechain.system.errors import FileRejected
 
 from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of

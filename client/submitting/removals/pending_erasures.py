@@ -21,7 +21,7 @@ from facechain.client.submitting.outbox.store import HASH_BYTES
 from facechain.client.submitting.statement_signing import Author, status_if_held
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

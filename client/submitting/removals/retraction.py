@@ -31,7 +31,7 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Retract
 from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, join_names
-from facechain.media.system.command_lines import join_words
+from facechain.system.command_lines import join_words
 
 from .deciding_claims import image_claims, valid_elsewhere
 from .shared_images import DEFAULT_GUARD, LossGuard

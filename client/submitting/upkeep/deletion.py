@@ -28,7 +28,7 @@ from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
 from facechain.media.dataset.published_model import MODEL_FILES, PublishedModel
 from facechain.media.dataset.registration_file import read_registration
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 from .lost_batches import batch_height
 

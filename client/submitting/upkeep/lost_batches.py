@@ -39,9 +39,9 @@ from facechain.client.submitting.uploads.upload_result import ATTACHMENTS_HELD, 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.payloads import Retract
-from facechain.media.files.synced import sync_files
-from facechain.media.system.command_lines import join_words
 from facechain.node.repair_advice import command_in
+from facechain.system.command_lines import join_words
+from facechain.system.files.synced import sync_files
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -27,8 +27,8 @@ from facechain.media.dataset.attachments import AttachmentKind, RecordedFile, re
 from facechain.media.dataset.file_list import FileList, ListedFile
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
 from facechain.media.dataset.published_model import NAME_DETAIL
-from facechain.media.errors import FileRejected
 from facechain.media.files.listed_paths import OWN_LIST
+from facechain.system.errors import FileRejected
 
 from .label_upload import state_of
 from .upload_result import UploadState

@@ -27,9 +27,9 @@ from facechain.consensus.withhold_or_erase_requests import FileState, Publicatio
 from facechain.media.dataset.attachments import in_requests
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.title import safe_title, title_in
-from facechain.media.errors import FileRejected
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
+from facechain.system.errors import FileRejected
 
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .copied_batches import BatchSearch, CopiedBatch

@@ -14,7 +14,7 @@ from facechain.client.base.failures import Failure, FileChanged, failure_of
 from facechain.client.base.node_requests import NotANode, line_of
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 from .pieces import attach_in_pieces
 from .upload_result import LABELS_HELD, LABELS_NOT_TAKEN, LABELS_REFUSED, UploadResult, UploadState

@@ -23,7 +23,7 @@ from facechain.client.base.node_requests import (
     retries_of,
 )
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile
-from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.system.files.file_sources import HEAD_BYTES
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -27,8 +27,8 @@ from torch import Tensor
 
 from facechain.gan.errors import PrivacyError
 from facechain.media.dataset.secret_files import SECRET_START
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.synced import make_folders
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.synced import make_folders
 
 FOLDER = "secret"
 KEY_FILE = "noise.key"

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from PIL import Image
 
-from facechain.media.errors import ConfigError
 from facechain.media.faces.alignment import Box, Placement
 from facechain.media.faces.detection.candidates import SCALE_MIN
 from facechain.media.formats.identification import AVIF, IMAGE_SUFFIXES, JPEG, PNG, WEBP, Format
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
+from facechain.system.errors import ConfigError
 
 if TYPE_CHECKING:
     from facechain.media.anonymization.strip_metadata import BareImage

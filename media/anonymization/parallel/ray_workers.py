@@ -1,13 +1,13 @@
-"""Anonymises photographs in the tasks of a Ray cluster, which `media.workers.ray_cluster.connected` has joined."""
+"""Anonymises photographs in the tasks of a Ray cluster, which `system.workers.ray_cluster.connected` has joined."""
 
 from __future__ import annotations
 
 import threading
 from typing import Any, Final
 
-from facechain.media.workers.ray_cluster import cluster_cores
-from facechain.media.workers.ray_tasks import TASKS_PER_SLOT, OtherReleaseError, RayTasks
-from facechain.media.workers.worker_pool import WorkerDiedError, WorkerStartError
+from facechain.system.workers.ray_cluster import cluster_cores
+from facechain.system.workers.ray_tasks import TASKS_PER_SLOT, OtherReleaseError, RayTasks
+from facechain.system.workers.worker_pool import WorkerDiedError, WorkerStartError
 
 from .worker import PhotographWorker
 

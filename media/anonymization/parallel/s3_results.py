@@ -21,13 +21,14 @@ from facechain.media.anonymization.anonymization_json import (
     ResultEntry,
 )
 from facechain.media.anonymization.output_listings import LISTINGS, RecordedFolder, not_empty_error
-from facechain.media.errors import FileRejected
-from facechain.media.files.file_sources import Source
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.files.result_folder import RESULT_GROWTH_MAX
-from facechain.media.files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
-from facechain.media.files.temporary import temporary_folder
-from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
+from facechain.media.formats.identification import format_of
+from facechain.system.errors import FileRejected
+from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.file_sources import Source
+from facechain.system.files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
+from facechain.system.files.temporary import temporary_folder
 
 UPLOAD_SECONDS: Final = 2
 """The shortest time between two uploads. A killed run loses the results since the last one."""

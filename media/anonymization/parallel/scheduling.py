@@ -22,16 +22,16 @@ from facechain.media.anonymization.anonymize_review_and_mark import (
     PhotographJob,
     draw_photograph,
 )
-from facechain.media.errors import ConfigError, ExplainedError
 from facechain.media.faces.detection import FaceSearch
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.pixels.frames import decoding, open_checked
 from facechain.media.pixels.limits import ImageRejected, check_container
-from facechain.media.system.resources import usable_cores, usable_memory_bytes
-from facechain.media.workers.memory_budget import MemoryBudget
-from facechain.media.workers.python_process import can_start
-from facechain.media.workers.ray_cluster import connected
-from facechain.media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError
+from facechain.system.errors import ConfigError, ExplainedError
+from facechain.system.resources import usable_cores, usable_memory_bytes
+from facechain.system.workers.memory_budget import MemoryBudget
+from facechain.system.workers.python_process import can_start
+from facechain.system.workers.ray_cluster import connected
+from facechain.system.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError
 
 from .ray_workers import JOBS_MAX, RayWorkers, RefusedWorkerError
 from .worker import local_workers, raising_memory_error, read_answer

@@ -21,9 +21,9 @@ from facechain.media.anonymization.anonymize_review_and_mark import (
     draw_photograph,
 )
 from facechain.media.onnx_network import OnnxNetwork
-from facechain.media.system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
-from facechain.media.workers.python_process import worker_program
-from facechain.media.workers.worker_pool import WorkerPool, WorkerStartError, serve
+from facechain.system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
+from facechain.system.workers.python_process import worker_program
+from facechain.system.workers.worker_pool import WorkerPool, WorkerStartError, serve
 
 PROGRAM: Final = worker_program(__name__)
 

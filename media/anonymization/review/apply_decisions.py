@@ -19,9 +19,9 @@ from facechain.media.anonymization.anonymize_one_image import SEEDS, AnonymizedI
 from facechain.media.anonymization.conversion.output_options import Size
 from facechain.media.anonymization.face_covers import Cover
 from facechain.media.anonymization.replacement import Action, CoveredFace, Treatment
-from facechain.media.errors import ConfigError
 from facechain.media.faces.alignment import Array, Box
 from facechain.media.faces.detection import Face, Findings
+from facechain.system.errors import ConfigError
 
 from .decisions import DROP, Decision, PhotographDecisions
 

@@ -16,9 +16,9 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.media.anonymization.conversion.output_options import Size, scaled_box
 from facechain.media.anonymization.replacement import AGES, SEXES, Action
-from facechain.media.errors import FileRejected
 from facechain.media.faces.alignment import Box
-from facechain.media.files.text_decoding import json_advice, unreadable_byte
+from facechain.system.errors import FileRejected
+from facechain.system.files.text_decoding import json_advice, unreadable_byte
 
 FORMAT: Final = "facechain-decisions-1"
 DROP: Final = "drop"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from facechain.media.errors import ExplainedError
+from facechain.system.errors import ExplainedError
 
 
 class RealFacesError(ExplainedError):

@@ -18,11 +18,11 @@ from typing import Final
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.media.anonymization.anonymization_json import RECORD_BYTES_MAX
-from facechain.media.errors import ConfigError, ExplainedError
-from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.files.file_sources import read_path
-from facechain.media.files.s3_folders import S3Path
-from facechain.media.files.synced import make_folders, sync_tree
+from facechain.system.errors import ConfigError, ExplainedError
+from facechain.system.files.atomic_write import Durability, write_file
+from facechain.system.files.file_sources import read_path
+from facechain.system.files.s3_folders import S3Path
+from facechain.system.files.synced import make_folders, sync_tree
 
 from .decisions import PhotographDecisions, decode_decisions, encode_decisions
 from .result_state import ResultState

@@ -21,7 +21,6 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.anonymization.anonymization_json import STAND_INS_MAX, stand_ins_digest
 from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.strip_metadata import read_bare
-from facechain.media.errors import ConfigError, ExplainedError
 from facechain.media.faces.alignment import Array, Placement
 from facechain.media.faces.crop_geometry_and_attributes import (
     AGE,
@@ -38,6 +37,7 @@ from facechain.media.faces.crop_geometry_and_attributes import (
 )
 from facechain.media.files.image_finder import open_images
 from facechain.media.pixels.limits import ImageRejected
+from facechain.system.errors import ConfigError, ExplainedError
 
 from .fitting import fit_face
 from .outline import ANGLES, DARK_OFFSET, find_outline

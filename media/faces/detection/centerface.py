@@ -9,8 +9,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from facechain.media.errors import ConfigError
 from facechain.media.faces.alignment import Array
+from facechain.system.errors import ConfigError
 
 from .candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
 

@@ -14,12 +14,12 @@ import numpy as np
 import platformdirs
 
 from facechain.consensus.base.steps import Step
-from facechain.media.errors import ConfigError, MissingPackageError
 from facechain.media.faces.alignment import Array
-from facechain.media.files.atomic_write import write_file
-from facechain.media.files.hub_download import download_once
 from facechain.media.onnx_network import OnnxNetwork
-from facechain.media.system.install_advice import install_advice
+from facechain.system.errors import ConfigError, MissingPackageError
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.hub_download import download_once
+from facechain.system.install_advice import install_advice
 
 from .centerface import CenterFace
 from .search import FaceSearch, Sensitivity

@@ -9,8 +9,9 @@ import subprocess
 from collections.abc import Sequence
 from typing import Final
 
-from facechain.media.errors import GOT_CHARACTERS_MAX, SigningError
-from facechain.media.system.command_lines import split_words
+from facechain.consensus.base.exit_codes import GOT_CHARACTERS_MAX
+from facechain.media.errors import SigningError
+from facechain.system.command_lines import split_words
 
 COMMAND_SECONDS: Final = 60.0
 

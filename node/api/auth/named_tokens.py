@@ -19,13 +19,13 @@ from typing import Any, Final
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.signing import LedgerKey
-from facechain.media.system.file_access import sync_folder
 from facechain.node.keys.owner_only_files import (
     UnsafePermissions,
     create_private_file,
     make_private_directory,
     read_private_file,
 )
+from facechain.system.file_access import sync_folder
 
 from .token_file import TOKEN_BYTES, TokenFileError, given_token
 from .token_signing_keys import EncryptedSigner

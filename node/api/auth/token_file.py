@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import CodedError
-from facechain.media.files.synced import make_folders
 from facechain.node.keys.owner_only_files import create_private_file, read_private_file
+from facechain.system.files.synced import make_folders
 
 TOKEN_BYTES: Final = 32
 TOKEN_CHARACTERS_MIN: Final = 32

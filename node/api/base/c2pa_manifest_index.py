@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import HASH_BYTES, sha256
-from facechain.media.files.atomic_write import Durability, write_file
 from facechain.media.marks.iscc_parser import (
     BODY_BYTES,
     IMAGE_CODE,
@@ -27,10 +26,11 @@ from facechain.media.marks.iscc_parser import (
     read_units,
 )
 from facechain.media.marks.manifest_parser import FINGERPRINT, Manifest, find_store, read_manifest
-from facechain.media.system.file_access import open_descriptor
 from facechain.node.image_store.storage.hashed_files import FILE_MODE
 from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
 from facechain.node.image_store.storage.s3_files import FILES_PER_STEP, BucketFiles
+from facechain.system.file_access import open_descriptor
+from facechain.system.files.atomic_write import Durability, write_file
 
 from .limits import MANIFESTS_PER_STEP
 

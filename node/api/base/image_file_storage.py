@@ -22,7 +22,6 @@ from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.formats.identification import format_of
 from facechain.media.pixels.frames import check_image, is_intact_png
 from facechain.media.pixels.limits import ImageRejected
-from facechain.media.system.resources import usable_cores
 from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.due.regenerated_portraits import RegeneratedPortraits
 from facechain.node.image_store.storage.attached_files import WrongContentError, unfinished_image
@@ -32,6 +31,7 @@ from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, Stora
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
 from facechain.node.sync.byte_rate_limit import ByteAllowance
+from facechain.system.resources import usable_cores
 
 from .error_responses import ApiProblem
 from .limits import (

@@ -28,7 +28,6 @@ from facechain.media.dataset.model_privacy import card_reports
 from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
 from facechain.media.dataset.table import FILE_NAME, encode_row
 from facechain.media.dataset.zip_stream import DeflatedFile, ZipStream
-from facechain.media.errors import FileRejected
 from facechain.media.pixels.pixel_hashing import pixel_hash
 from facechain.media.pixels.png_encoding import encode_png
 from facechain.media.portraits.recipe import CannotRegenerate, portrait_recipe
@@ -42,6 +41,7 @@ from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
 from facechain.node.api.views.served_folder import file_rule, is_served, served_folder
 from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
+from facechain.system.errors import FileRejected
 
 from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext

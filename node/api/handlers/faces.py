@@ -12,7 +12,6 @@ from aiohttp import web
 
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.media.errors import ConfigError
 from facechain.media.pixels.copies import CopyOptions
 from facechain.media.portraits.options import ATTRIBUTES, GROUPS, PortraitOptions
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
@@ -22,6 +21,7 @@ from facechain.node.api.base.parameters import path_hash, read_uint
 from facechain.node.api.base.route_types import Query
 from facechain.node.api.views.face_choice import CLUSTER, ChosenFace, FaceChooser, FaceFilter
 from facechain.node.image_store.due.regenerated_portraits import PortraitRecipes
+from facechain.system.errors import ConfigError
 
 from .face_files import SIZE_MAX, FaceFiles
 from .server_config_and_context import ApiContext, context_of

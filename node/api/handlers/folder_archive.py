@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final, Self
 from facechain.media.dataset.attachments import pieces_of
 from facechain.media.dataset.fetched_texts import listed_registration
 from facechain.media.dataset.registration_file import encode_registration
-from facechain.media.errors import FileRejected
 from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_LIST, OWN_PROOF, OWN_REGISTRATION
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.views.served_folder import ServedFolder, file_rule, served_folder
+from facechain.system.errors import FileRejected
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch

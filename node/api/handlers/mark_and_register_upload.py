@@ -19,7 +19,6 @@ from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.media.errors import MarkError
 from facechain.media.marks.generator_model import Model
 from facechain.media.pixels.pixel_hashing import MEDIA_TYPES
-from facechain.media.system.role_advice import cautious_grant_advice
 from facechain.media.watermark.strength import WatermarkStrength
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.limits import CONFIRMATIONS_AWAITED_MAX
@@ -33,6 +32,7 @@ from facechain.node.api.base.parameters import (
     read_hash,
 )
 from facechain.node.api.base.route_types import Query
+from facechain.system.role_advice import cautious_grant_advice
 
 from .register_images import sender_of
 from .server_config_and_context import ApiContext, context_of

@@ -11,7 +11,6 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
-from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.image_file_storage import storage_error
@@ -19,6 +18,7 @@ from facechain.node.api.base.limits import UNFINISHED_STATEMENTS_MAX
 from facechain.node.api.base.parameters import path_hash, query_uint, read_body, read_hash
 from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.keys.image_encryption import is_encrypted_image
+from facechain.system.files.file_sources import HEAD_BYTES
 
 from .bulk_uploads import held_objects
 from .server_config_and_context import context_of

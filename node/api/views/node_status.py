@@ -6,7 +6,6 @@ import json
 from dataclasses import asdict
 
 from facechain.consensus.params import Genesis
-from facechain.media.system.role_advice import mining_role_advice
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.image_not_found_response import has_waiting_batches
@@ -15,6 +14,7 @@ from facechain.node.base.clock_health import ClockTrouble
 from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
 from facechain.node.mining.catch_up import WAITING
 from facechain.node.settings.genesis_file import GenesisDocument
+from facechain.system.role_advice import mining_role_advice
 
 from .blocks import JsonObject
 from .equivocations import counts_view

@@ -12,12 +12,12 @@ from typing import Final
 
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import ListedFile
-from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.due.file_rule import NO_UPLOADS, FileRule
 from facechain.node.image_store.storage.stored_list import FolderOverview, StoredList
+from facechain.system.errors import FileRejected
 
 README_BYTES: Final = 2**16
 

@@ -17,7 +17,6 @@ from facechain.consensus.state import StateView
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.given_up import given_up_marker
-from facechain.media.errors import FileRejected
 from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.storage.combined_store import ImageFolders
@@ -30,6 +29,7 @@ from facechain.node.proofs.key_successors import with_successors
 from facechain.node.proofs.revocation_status import RevocationReader
 from facechain.node.sync.set_download import SoughtFile
 from facechain.node.wire.messages import IMAGES
+from facechain.system.errors import FileRejected
 
 from .attachment_status import AttachingBatch, recorded_bytes_max
 from .block_images import batch_files

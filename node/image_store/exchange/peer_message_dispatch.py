@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.erasing import Eraser
+from facechain.node.image_store.exchange.sets.mirror import SetMirror
+from facechain.node.image_store.exchange.sets.serving import SetServer
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.sync.request_timeouts import ReplyClock
@@ -27,8 +29,6 @@ from facechain.node.wire.messages import (
 
 from .fetching import ImageFetcher
 from .serving import ImageServer
-from .sets.mirror import SetMirror
-from .sets.serving import SetServer
 from .upkeep import ImageUpkeep
 
 FileMessage = GetHeldFiles | HeldFiles | GetFiles | Files | GetSetFiles | SetFiles

@@ -28,6 +28,7 @@ from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
 from facechain.node.image_store.due.holdings import SetCount, SetHoldings, SetTally
 from facechain.node.image_store.due.operator_deletion import delete_marked
+from facechain.node.image_store.exchange.sets.mirror import SetMirror
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
 from facechain.node.index.lazy_block import blocks_in_memory
@@ -35,7 +36,6 @@ from facechain.node.index.removals import DECISIONS, is_removal
 from facechain.node.mempool import Drop
 
 from .fetching import ImageFetcher
-from .sets.mirror import SetMirror
 
 T = TypeVar("T")
 

@@ -26,13 +26,13 @@ from pathlib import Path
 from typing import Final
 
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, pieces_of
-from facechain.media.files.atomic_write import Durability, sync_folder, write_file
-from facechain.media.files.file_sources import HEAD_BYTES
-from facechain.media.files.synced import make_folders, sync_files
-from facechain.media.files.temporary import remove_abandoned, remove_leftovers_of_all_hosts
 from facechain.media.formats.identification import format_of
 from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.repair_advice import LOST_FILES
+from facechain.system.files.atomic_write import Durability, sync_folder, write_file
+from facechain.system.files.file_sources import HEAD_BYTES
+from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.files.temporary import remove_abandoned, remove_leftovers_of_all_hosts
 
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
 from .upload_list import UploadList

@@ -17,8 +17,8 @@ from pathlib import Path
 from threading import Lock
 from typing import Final
 
-from facechain.media.files.short_files import is_short
 from facechain.node.wire.limits import MAX_FILE_BYTES
+from facechain.system.files.short_files import is_short
 
 from .hashed_files import HashedFiles
 

@@ -19,9 +19,9 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.hashing import HASH_BYTES, sha256
-from facechain.media.files.atomic_write import Durability, sync_folder, write_file
-from facechain.media.files.synced import make_folders, sync_files
-from facechain.media.files.temporary import remove_leftovers_of_all_hosts
+from facechain.system.files.atomic_write import Durability, sync_folder, write_file
+from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.files.temporary import remove_leftovers_of_all_hosts
 
 FOLDER_MODE: Final = 0o700
 FILE_MODE: Final = 0o666

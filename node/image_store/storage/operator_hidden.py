@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.synced import make_folders, sync_files
+from facechain.system.files.synced import make_folders, sync_files
 
 FOLDER_MODE: Final = 0o700
 _NAME: Final = re.compile(r"[0-9a-f]{64}")

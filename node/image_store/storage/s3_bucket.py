@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from facechain.media.files.s3_errors import CHECKSUM_SETTING, NoSuchKeyError, S3Error, S3Trouble, code_of
-from facechain.media.files.s3_folders import S3Client, S3Path
+from facechain.system.files.s3_errors import CHECKSUM_SETTING, NoSuchKeyError, S3Error, S3Trouble, code_of
+from facechain.system.files.s3_folders import S3Client, S3Path
 
 CLIENT_OPTIONS: Final = {"connect_timeout": 3, "read_timeout": 10, "retries": {"total_max_attempts": 3}}
 """Timeouts (in seconds) and retries for botocore, whose defaults take minutes to give up on a silent server."""

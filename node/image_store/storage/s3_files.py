@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.files.s3_errors import S3Trouble
+from facechain.system.files.s3_errors import S3Trouble
 
 from .s3_bucket import SHORT_WAIT_SECONDS, ObjectUnreadable, S3Bucket, StorageUnavailable
 from .s3_index import HEAD_BYTES, BucketIndex, ObjectState

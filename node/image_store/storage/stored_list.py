@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.file_list import FileList, FolderSummary, ListedFile, in_record_order, summarize
-from facechain.media.errors import FileRejected
 from facechain.node.base.sized_cache import SizedCache
+from facechain.system.errors import FileRejected
 
 from .attached_files import has_hash
 

@@ -24,9 +24,9 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.short_files import may_be_short
-from facechain.media.files.synced import make_folders
-from facechain.media.system.file_access import sync_everything, sync_file_system
+from facechain.system.file_access import sync_everything, sync_file_system
+from facechain.system.files.short_files import may_be_short
+from facechain.system.files.synced import make_folders
 
 from .attached_files import FOLDER as ATTACHED_FOLDER
 from .attached_files import AttachedFiles

@@ -18,10 +18,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.media.files.image_finder import join_names
-from facechain.media.files.synced import make_folders
-from facechain.media.files.temporary import is_temporary
 from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.lost_blocks import (
@@ -39,6 +36,9 @@ from facechain.node.store.errors import INTACT, NOTHING
 from facechain.node.store.instance_lock import LOCK_NAME, InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
 from facechain.node.store.schema import Table, height_key
+from facechain.system.files.atomic_write import sync_folder, write_file
+from facechain.system.files.synced import make_folders
+from facechain.system.files.temporary import is_temporary
 
 from .contents import SAVED_NAMES, SECRET_NAMES, finish_backup, inspect_backup
 from .earlier_backups import EarlierBackups

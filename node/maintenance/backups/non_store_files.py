@@ -17,11 +17,6 @@ from typing import Final
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
-from facechain.media.files.atomic_write import Durability, staged, sync_folder, write_file
-from facechain.media.files.cut_short import is_cut_short
-from facechain.media.files.synced import sync_files, sync_tree
-from facechain.media.files.temporary import is_temporary, temporary_folder
-from facechain.media.system.file_access import unless_refused
 from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
 from facechain.node.image_store.storage.attached_files import has_hash
 from facechain.node.image_store.storage.combined_store import FETCHED
@@ -32,6 +27,11 @@ from facechain.node.mining import recent_peers
 from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.settings.run_as_data_dir_owner import Access
 from facechain.node.wire.tls import CERTIFICATE_FILE
+from facechain.system.file_access import unless_refused
+from facechain.system.files.atomic_write import Durability, staged, sync_folder, write_file
+from facechain.system.files.cut_short import is_cut_short
+from facechain.system.files.synced import sync_files, sync_tree
+from facechain.system.files.temporary import is_temporary, temporary_folder
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.steps import Plan, Step
-from facechain.media.files.atomic_write import sync_folder, write_file
 from facechain.node.base.sqlite_files import delete_database
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import (
@@ -41,6 +40,7 @@ from facechain.node.settings.run_as_data_dir_owner import Access, access_to
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_behind
 from facechain.node.store.instance_lock import InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages
+from facechain.system.files.atomic_write import sync_folder, write_file
 
 from .backup import Backup, check_copy
 from .contents import BackupDamage, Inspection, has_keys, inspect_backup

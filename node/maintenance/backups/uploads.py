@@ -16,7 +16,6 @@ from functools import cache, cached_property
 from typing import Final, Self
 
 from facechain.media.dataset.attachments import AttachmentKind
-from facechain.media.errors import FileRejected
 from facechain.node.image_store.due.contents import is_named_as_image
 from facechain.node.image_store.due.file_rule import Bytes, FileRule, Holding
 from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
@@ -31,6 +30,7 @@ from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.maintenance.open_store import ReadOnlyStore
 from facechain.node.proofs.file_serving_status import FileStates
 from facechain.node.settings.data_dir import DataDir
+from facechain.system.errors import FileRejected
 
 _PATH: Final = re.compile(
     rf"objects/(?:[0-9a-f]{{2}}|{ATTACHED_FOLDER}/(?P<batch>[0-9a-f]{{64}}))/(?P<digest>[0-9a-f]{{64}})"

@@ -13,8 +13,9 @@ import pytest
 
 from facechain.media.anonymization import ALIGNED, anonymize_files, open_detector
 from facechain.media.anonymization.parallel.scheduling import FEW_IMAGES
-from facechain.media.errors import ConfigError, OutOfMemoryError
-from facechain.media.system.processes import ProcessId, wait_for_end
+from facechain.media.errors import OutOfMemoryError
+from facechain.system.errors import ConfigError
+from facechain.system.processes import ProcessId, wait_for_end
 from support import failing_detector as failing
 from support import marking
 from support.deadline import wait_until
@@ -55,7 +56,7 @@ def test_an_image_that_exhausts_the_memory_or_kills_its_worker_fails_alone(tmp_p
 
 @pytest.mark.parametrize("level", [logging.WARNING, logging.DEBUG])
 def test_a_crash_names_its_signal_and_debugging_shows_the_workers_message(tmp_path, capfd, caplog, level):
-    caplog.set_level(level, "facechain.media.workers")
+    caplog.set_level(level, "facechain.system.workers")
     source, detector = crops(tmp_path / "in", [failing.CRASHES]), FailingDetector(tmp_path / "processes")
     (failed,) = anonymize_files(source, tmp_path / "out", detector, workers=1).failed
     assert "crashed on this image (SIGABRT)" in str(failed.error)

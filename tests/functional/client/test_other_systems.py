@@ -156,9 +156,9 @@ def test_windows_locks_a_folder_and_removes_only_abandoned_temporary_files(tmp_p
 import os, sys
 from pathlib import Path
 from facechain.media.errors import TargetExistsError
-from facechain.media.files.atomic_write import write_atomically, write_file
+from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.media.files.result_folder import ResultFolder
-from facechain.media.system.command_lines import split_words
+from facechain.system.command_lines import split_words
 
 folder = Path(sys.argv[1])
 with (folder / f".facechain-{'c' * 16}.tmp").open("rb"):

@@ -15,7 +15,7 @@ import truststore
 from facechain.client.base import node_requests, proxy_tunnel
 from facechain.client.base.connecting import Connector
 from facechain.client.base.proxy_tunnel import proxy_for
-from facechain.media.system.authorities import client_context
+from facechain.system.authorities import client_context
 from support.commands import failure, output
 from support.deadline import wait_until
 from support.nginx import CONFIG, needs_nginx, nginx_command

@@ -14,8 +14,8 @@ import pytest
 from facechain.cli.main import run
 from facechain.client import NodeClient
 from facechain.client.auditing.data_set import image_stream
-from facechain.media.workers import worker_calls, worker_pool
-from facechain.media.workers.python_process import worker_program
+from facechain.system.workers import worker_calls, worker_pool
+from facechain.system.workers.python_process import worker_program
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 

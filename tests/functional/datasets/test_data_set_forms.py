@@ -303,7 +303,7 @@ def test_limits_hold_for_tar_and_parquet(check, monkeypatch):
         nested = tarred({"a.tar": nested})
     assert "nested in more than 3 archives" in check(written(OUT / "deep.tar", nested), code=3)[0]
     for limit in ("INNER_BYTES", "CONTENT_BYTES"):
-        monkeypatch.setattr(f"facechain.media.files.zip_bomb_limits.{limit}", 2**16)
+        monkeypatch.setattr(f"facechain.system.files.zip_bomb_limits.{limit}", 2**16)
     assert "safety limit" in check(written(OUT / "a.tgz", tarred({"a.png": bytes(2**22)}, "w:gz")), code=3)[0]
     repeated = as_parquet([{"image": {"bytes": bytes(2**16), "path": "a.bin"}}] * 400)
     assert "safety limit" in " ".join(check(written(OUT / "a.parquet", repeated), "--json", code=3))
@@ -370,7 +370,7 @@ def test_files_that_datasets_writes_are_proven(check, tmp_path):
 
 
 def test_archive_beyond_the_limits_does_not_turn_off_the_label_check(check, monkeypatch):
-    monkeypatch.setattr("facechain.media.files.zip_bomb_limits.INNER_BYTES", 2**16)
+    monkeypatch.setattr("facechain.system.files.zip_bomb_limits.INNER_BYTES", 2**16)
     masks = tarred({"masks.npy": bytes(2**22)}, "w:gz")
     for folder, code in ((OUT, 0), (Path("changed"), 2)):
         written(FORMS["renamed, with CSV"](FACES, folder) / "masks.tar.gz", masks)

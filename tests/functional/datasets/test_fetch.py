@@ -23,9 +23,9 @@ from facechain.gan.faces.load_generator import ASSETS
 from facechain.media.dataset.card import FAIRFACE_CREDIT
 from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata, write_metadata
-from facechain.media.files.temporary import is_temporary
 from facechain.media.portraits.recipe import CannotRegenerate
 from facechain.node.maintenance.prune import KEEP_MIN, prune_store
+from facechain.system.files.temporary import is_temporary
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.pictures import make_picture

@@ -15,9 +15,6 @@ from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
 from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.anonymization.anonymization_json import AnonymizationRecord
-from facechain.media.files import s3_folders
-from facechain.media.files.s3_errors import CHECKSUM_SETTING, S3Error, S3Trouble
-from facechain.media.files.s3_folders import S3Client, location_of
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex
 from facechain.node.api.handlers import batch_downloads
 from facechain.node.image_store.storage import s3_bucket, s3_files
@@ -25,6 +22,9 @@ from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, Stora
 from facechain.node.maintenance.doctor_bucket_checks import examine_bucket
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
+from facechain.system.files import s3_folders
+from facechain.system.files.s3_errors import CHECKSUM_SETTING, S3Error, S3Trouble
+from facechain.system.files.s3_folders import S3Client, location_of
 from support import buckets
 from support.buckets import ONE, THREE, TWO, fetch, key, settle, stored
 from support.chain import PRODUCER, SUBMITTER, make_genesis

@@ -11,7 +11,6 @@ from facechain.consensus.base.hashing import sha256
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
 from facechain.media.anonymization import ALIGNED, anonymize_files
-from facechain.media.files.s3_folders import S3Client, location_of
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
@@ -21,6 +20,7 @@ from facechain.node.maintenance.doctor_checks import examine_uploads
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
 from facechain.node.settings.data_dir import DataDir
+from facechain.system.files.s3_folders import S3Client, location_of
 from support import buckets
 from support.buckets import ONE, THREE, TWO, fetch, key, settle, stored
 from support.chain import PRODUCER, SUBMITTER, make_genesis

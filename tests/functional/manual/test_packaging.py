@@ -26,7 +26,7 @@ from support.ports import free_ports
 from support.submitting import images
 
 ROOT = Path(__file__).resolve().parents[3]
-FOLDERS = ("cli", "client", "consensus", "gan", "media", "node")
+FOLDERS = ("cli", "client", "consensus", "gan", "media", "node", "system")
 PRODUCER_ONLY = ("torch", "torchvision", "sklearn", "safetensors", "matplotlib", "fsspec", "tqdm")
 needs_git = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this source is no git repository")
 IMPORT_EVERYTHING = """

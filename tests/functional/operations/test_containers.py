@@ -18,7 +18,6 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
 from facechain.consensus.enums_and_permissions import Role
 from facechain.media.marks.mark_summary import read_marks
-from facechain.media.system.install_advice import ONNX_RUNTIME_WITH_CUDA
 from facechain.node.api.auth.named_tokens import Tokens
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.middleware import OPEN_PATHS
@@ -26,6 +25,7 @@ from facechain.node.http_server import ApiListenError
 from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.wire.errors import ListenFailed
+from facechain.system.install_advice import ONNX_RUNTIME_WITH_CUDA
 from released.surface.commands import find_command
 from support.api_thread import ApiThread
 from support.node_processes import WarmNodeProcess

@@ -15,7 +15,7 @@ from facechain.cli.testnet import face_producer
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.gan.batch.rounds import RoundsFolder
-from facechain.media.system.processes import wait_for_end
+from facechain.system.processes import wait_for_end
 from support.commands import failure
 from support.node_processes import error_line, run_command
 from support.ports import free_ports

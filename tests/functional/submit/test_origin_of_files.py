@@ -12,7 +12,7 @@ from facechain.client import ClientError, NodeClient
 from facechain.client.base.low_level_client import NodeApi
 from facechain.gan.privacy.pair_sheet import write_pair_sheet
 from facechain.media.anonymization import ALIGNED, anonymize_files
-from facechain.media.files.file_names import ORIGIN_FILE
+from facechain.system.files.file_names import ORIGIN_FILE
 from support.chain import SUBMITTER
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree

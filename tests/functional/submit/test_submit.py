@@ -14,9 +14,9 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.batch_reader import read_batch
 from facechain.client.submitting import delivery
 from facechain.client.submitting.outbox import store as outbox
-from facechain.media.files import atomic_write
 from facechain.node.mempool import MempoolLimits
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.system.files import atomic_write
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
 from support.commands import Capture, failure, output

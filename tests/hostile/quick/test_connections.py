@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager, suppress
 import aiohttp
 import pytest
 
-from facechain.media.system.tcp_progress import TcpProgress
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.errors import WireError
@@ -16,6 +15,7 @@ from facechain.node.wire.limits import Timeouts
 from facechain.node.wire.slow_transfer import SlowTransfer
 from facechain.node.wire.tls import client_context
 from facechain.node.wire.transport import connect
+from facechain.system.tcp_progress import TcpProgress
 from support.deadline import eventually
 from support.wire import Failures, listening, local_node, raw_peer
 

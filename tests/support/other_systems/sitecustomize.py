@@ -67,7 +67,7 @@ def imitate_windows():
     sys.addaudithook(protect_open_files)
     sys.stdout.reconfigure(encoding="cp1252", errors="strict")
     warnings.filterwarnings(
-        "error", category=EncodingWarning, module=r"facechain\.(cli|client|gan|media|node)"
+        "error", category=EncodingWarning, module=r"facechain\.(cli|client|gan|media|node|system)"
     )
 
 
@@ -93,4 +93,4 @@ def restrict_file_calls():
 
 {"macos": imitate_macos, "windows": imitate_windows}[os.environ["IMITATED_SYSTEM"]]()
 # Libraries would load the wrong binaries if sys.platform changed.
-import_module("facechain.media.system.platforms").IS_LINUX = False
+import_module("facechain.system.platforms").IS_LINUX = False

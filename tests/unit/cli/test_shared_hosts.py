@@ -9,13 +9,13 @@ import sys
 import pytest
 
 from facechain.cli.errors import ExitCode, RefusedError, report
-from facechain.media.system import process_setup
-from facechain.media.system.limits import find_refusal
+from facechain.system import process_setup
+from facechain.system.limits import find_refusal
 
 UNDER_A_LIMIT = """
 import resource, sys, threading
 from facechain.cli.errors import report
-from facechain.media.system.resources import spare_memory_bytes, status_bytes
+from facechain.system.resources import spare_memory_bytes, status_bytes
 resource.setrlimit(resource.RLIMIT_AS, (status_bytes("VmSize") + (64 << 20),) * 2)
 assert spare_memory_bytes() <= 64 << 20
 threading.stack_size(128 << 20)

@@ -11,7 +11,7 @@ import torch
 from facechain.cli.errors import report
 from facechain.cli.main import run
 from facechain.gan import device
-from facechain.media.system import gpus
+from facechain.system import gpus
 from support.onnx_generators import write_generator
 from support.pretend_onnx_cuda import pretend_onnx_cuda
 

@@ -14,7 +14,7 @@ from facechain.client.batch.batch_rejection import BatchFolderSource, BatchRejec
 from facechain.client.batch.decode_and_hash import examine_names
 from facechain.client.batch.hashing_worker_process import HashingWorker, can_start
 from facechain.media.marks.source_type_writer import COMPOSITE, with_source
-from facechain.media.workers import worker_pool
+from facechain.system.workers import worker_pool
 from support.registry import make_png
 
 NAMES = ("a.png", "b\n.png", "c.bmp", "damaged.png", "ü.png")

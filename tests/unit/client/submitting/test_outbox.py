@@ -11,7 +11,7 @@ from facechain.client.batch.batch_reader import read_batch
 from facechain.client.submitting import planning
 from facechain.client.submitting.outbox.store import Draft, Outbox
 from facechain.client.submitting.request import SubmitRequest
-from facechain.media.files.atomic_write import write_durably
+from facechain.system.files.atomic_write import write_durably
 from support.chain import SUBMITTER, ChainBuilder
 from support.registry import make_png
 

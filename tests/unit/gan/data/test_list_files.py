@@ -12,7 +12,8 @@ import pytest
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import list_files
 from facechain.gan.errors import DatasetError
-from facechain.media.files import file_sources, nested_archives
+from facechain.media.files import nested_archives
+from facechain.system.files import file_sources
 
 
 def listed(root: Path) -> tuple[list[str], IngestStatistics]:

@@ -16,7 +16,7 @@ from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.filtering import face_recognition_filter
 from facechain.gan.filtering.release_filter import ReferenceFilter
 from facechain.gan.model.face_embedding import WHOLE_IMAGE
-from facechain.media.workers import worker_calls, worker_pool
+from facechain.system.workers import worker_calls, worker_pool
 from support.faces import made_faces
 from support.onnx_generators import write_generator, write_portraits
 from support.pretend_onnx_cuda import pretend_onnx_cuda

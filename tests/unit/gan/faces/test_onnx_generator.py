@@ -22,7 +22,7 @@ from facechain.gan.faces.regenerate_image import OtherModelError, RegisteredImag
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.provenance_records import make_record, write_stages
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
-from facechain.media.system import gpus
+from facechain.system import gpus
 from support.commands import failure, output
 from support.onnx_generators import write_generator, write_portraits
 

@@ -15,7 +15,8 @@ import pytest
 
 from facechain.media.anonymization import ALIGNED, anonymize_files, output_listings
 from facechain.media.anonymization.anonymization_json import AnonymizationRecord
-from facechain.media.errors import FileRejected, TargetExistsError
+from facechain.media.errors import TargetExistsError
+from facechain.system.errors import FileRejected
 from support import marking
 from support.photographs import DETECTOR, file_of, opened, scene
 from support.sync_log import SyncLog

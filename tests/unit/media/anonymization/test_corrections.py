@@ -21,10 +21,10 @@ from facechain.media.anonymization.anonymize_review_and_mark import (
 from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.review.decisions import FORMAT, decode_decisions
 from facechain.media.anonymization.review.review_folder import ReviewFolder
-from facechain.media.errors import ConfigError, FileRejected
 from facechain.media.faces.crop_geometry_and_attributes import AGE, MALE
 from facechain.media.faces.detection import FaceSearch
 from facechain.media.marks.c2pa_reader import open_context, read_store
+from facechain.system.errors import ConfigError, FileRejected
 from support import marking
 from support.output_folder import add_caption, add_exif, exif_with_thumbnail
 from support.photographs import DETECTOR, SKIN, drawn_faces, file_of, opened, scene

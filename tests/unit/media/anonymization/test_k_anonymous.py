@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from facechain.media.anonymization import release_k_anonymous
 from facechain.media.anonymization.k_anonymous import group_points
-from facechain.media.errors import ConfigError
+from facechain.system.errors import ConfigError
 from support.faces import made_faces
 
 FACES = made_faces(people=7, per_person=3, side=64)

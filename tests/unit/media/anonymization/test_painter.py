@@ -16,8 +16,8 @@ from facechain.media.anonymization.painter import (
     shipped_painter,
 )
 from facechain.media.anonymization.skin_tone import measure_tone
-from facechain.media.errors import ConfigError
 from facechain.media.faces.crop_geometry_and_attributes import CROP, SKIN, VALUES, rounded
+from facechain.system.errors import ConfigError
 
 MASK = shipped_painter().model.mask[CROP]
 OLD_MODEL = Path(__file__).parents[3] / "released" / "4f1e3ac" / "anonymizer"

@@ -11,10 +11,10 @@ import pytest
 from facechain.media.anonymization import ALIGNED, anonymize_files, anonymize_image, open_stand_ins
 from facechain.media.anonymization.anonymization_json import AnonymizationRecord
 from facechain.media.anonymization.stand_ins import portraits
-from facechain.media.errors import ConfigError
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import VALUES
 from facechain.media.faces.detection import Face
+from facechain.system.errors import ConfigError
 from support.photographs import file_of, opened
 from support.stand_ins import TYPICAL, Frontal, frontal_portraits, made_stand_ins, portrait, write_portraits
 

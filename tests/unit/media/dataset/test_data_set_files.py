@@ -11,8 +11,8 @@ from facechain.media.dataset.registration_file import (
     read_registration,
     write_registration,
 )
-from facechain.media.errors import FileRejected
 from facechain.media.portraits.options import PortraitOptions
+from facechain.system.errors import FileRejected
 
 ID = bytes(range(32))
 REGISTRATION = FolderRegistration(

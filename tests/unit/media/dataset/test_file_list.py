@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 from support.folder_trees import image, list_of, zipped
 
 UNSAFE = (

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, FORMAT, PublishedLabels, RecordedFile
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 
 def parse(**content):

@@ -16,10 +16,10 @@ import pytest
 from PIL import Image
 
 from facechain.media.anonymization import anonymize_image, open_detector
-from facechain.media.errors import ConfigError, MissingPackageError
 from facechain.media.faces.detection import FaceSearch, yunet
 from facechain.media.faces.detection.centerface import OUTPUTS, CenterFace
 from facechain.media.faces.detection.yunet import FILE, REPOSITORY
+from facechain.system.errors import ConfigError, MissingPackageError
 from support.commands import joined
 from support.photographs import YUNET, file_of, needs_yunet, scene
 

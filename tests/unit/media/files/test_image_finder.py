@@ -16,10 +16,11 @@ from facechain.client.batch.batch_reader import read_batch
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import list_files
 from facechain.gan.errors import DatasetError
-from facechain.media.errors import FileRejected
-from facechain.media.files import nested_archives, zip_bomb_limits
+from facechain.media.files import nested_archives
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, open_images
 from facechain.media.formats.identification import PNG_SIGNATURE
+from facechain.system.errors import FileRejected
+from facechain.system.files import zip_bomb_limits
 
 IMAGE = PNG_SIGNATURE + b"the finder decodes nothing"
 

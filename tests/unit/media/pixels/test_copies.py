@@ -1,8 +1,8 @@
 import numpy as np
 import pytest
 
-from facechain.media.errors import ConfigError
 from facechain.media.pixels.copies import GROUND, CopyOptions, make_copy
+from facechain.system.errors import ConfigError
 
 IMAGE = np.random.default_rng(1).integers(0, 256, (16, 32, 3), dtype=np.uint8)
 

@@ -14,13 +14,13 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
-from facechain.media.files.atomic_write import Durability, write_file
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 from facechain.node.keys.keystore import KeyRefused, Keystore
 from facechain.node.maintenance.doctor_checks import examine_files, examine_owner
 from facechain.node.settings import run_as_data_dir_owner
 from facechain.node.settings.config import NodeConfig, load_config
 from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
+from facechain.system.files.atomic_write import Durability, write_file
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.stored_chain import fill_store

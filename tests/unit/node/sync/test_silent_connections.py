@@ -3,12 +3,12 @@
 import pytest
 
 from facechain.consensus.payloads import Cancel
-from facechain.media.system.tcp_progress import TcpProgress
 from facechain.node.sync.actions import Send
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.messages import GetBody
 from facechain.node.wire.slow_transfer import SlowTransfer
+from facechain.system.tcp_progress import TcpProgress
 from support.catch_up import TICK_SECONDS, US, CatchUp
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import chain_with

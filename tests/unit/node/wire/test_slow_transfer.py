@@ -2,8 +2,8 @@
 
 import pytest
 
-from facechain.media.system.tcp_progress import TcpProgress
 from facechain.node.wire.slow_transfer import PAUSE_SECONDS_MAX, SlowTransfer
+from facechain.system.tcp_progress import TcpProgress
 
 
 def counted(transfer, now, *, received=0, sent=0, unsent=0):

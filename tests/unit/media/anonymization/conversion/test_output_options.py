@@ -5,8 +5,8 @@ import pytest
 
 from facechain.media.anonymization import anonymize_files, anonymize_image
 from facechain.media.anonymization.strip_metadata import read_bare
-from facechain.media.errors import ConfigError
 from facechain.media.faces.credit_and_panorama_metadata import Credit, Projection, xmp_packet
+from facechain.system.errors import ConfigError
 from support.photographs import DETECTOR, file_of, opened, scene
 
 PHOTO = scene(400, 300, (40, 50, 120), (300, 200, 16))

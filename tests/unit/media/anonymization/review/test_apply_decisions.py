@@ -19,8 +19,8 @@ from facechain.media.anonymization.review.apply_decisions import (
     recovered_areas,
 )
 from facechain.media.anonymization.review.decisions import Decision, PhotographDecisions
-from facechain.media.errors import ConfigError
 from facechain.media.faces.detection import Face, Findings
+from facechain.system.errors import ConfigError
 
 SIZE = (200, 100)
 BOXES = tuple((left, 20, left + 10, 40) for left in range(10, 190, 20))

@@ -13,7 +13,7 @@ from facechain.media.anonymization.review.decisions import (
     decode_decisions,
     encode_decisions,
 )
-from facechain.media.errors import FileRejected
+from facechain.system.errors import FileRejected
 
 BOX = [2, 4, 6, 8]
 ENTRY = {
