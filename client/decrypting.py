@@ -145,13 +145,13 @@ def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[St
     except DecodeError as error:
         raise CheckFailedError(
             f"the node sent a malformed statement {wanted.hex()}: {error.message}"
-        ).with_values(expected=error.expected, got=error.got) from error
+        ) from error
     same = statement.id == wanted and sha256(statement.payload) == statement.header.payload_hash
     if not same or not statement.has_valid_signature(network_id):
         raise CheckFailedError(
             f"the node sent a statement that is not {wanted.hex()}, signed for this network",
             advice="ask another node",
-        ).with_values(expected=f"{wanted.hex()}, signed for this network", got="another one")
+        )
     return statement, payload
 
 
@@ -183,9 +183,7 @@ async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> Pri
     header = statement.header.batch
     if header is None or header.public or not isinstance(payload, ImageBatch):
         got = "a public batch" if header is not None else f"a statement of kind {statement.kind.label}"
-        raise UsageError(f"{batch_id.hex()} is {got}, not a private batch").with_values(
-            expected="a private batch", got=got
-        )
+        raise UsageError(f"{batch_id.hex()} is {got}, not a private batch")
     return PrivateBatch(id=batch_id, author=statement.author, header=header, payload=payload)
 
 
@@ -245,7 +243,7 @@ async def granted_key(
             raise CheckFailedError(
                 f"the node sent a key that is not the one in grant {item.text('id')}",
                 advice="ask another node",
-            ).with_values(expected="the key that its statement has", got="another one")
+            )
         if test is None or await test(key) is not False:
             return key
         wrong = item.text("id")
@@ -320,7 +318,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
         raise RefusedError(
             f"batch {batch_id.hex()} was registered by another key, {batch.author.hex()}",
             advice="specify that key with --key",
-        ).with_values(expected=f"its author's key {batch.author.hex()}", got=author.public.hex())
+        )
     key = content_key(author, batch.header.manifest_hash)
     if await _opens_any(client, batch, key, [0]):
         return key
@@ -621,7 +619,7 @@ async def draft_grant(
     except ValueError as error:
         raise CheckFailedError(
             f"viewer {viewer.hex()} has an invalid X25519 encryption key: {error}"
-        ).with_values(expected="an X25519 key", got=str(error)) from error
+        ) from error
     return ViewGrant(batch=batch, viewer=viewer, wrapped_key=wrapped, until_height=until_height)
 
 

@@ -65,9 +65,7 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
 
     def given(name: str) -> bytes:
         if passphrase is None:
-            raise UsageError(f"key {name!r} is encrypted", advice="pass its passphrase").with_values(
-                expected="its passphrase", got="none"
-            )
+            raise UsageError(f"key {name!r} is encrypted", advice="pass its passphrase")
         return passphrase.encode()
 
     try:

@@ -80,9 +80,7 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
         DeviceError: `cuda` names a GPU that cannot compute.
     """
     if name not in CHOICES:
-        raise ConfigError(f"unknown device {name}", advice=f"choose one of {', '.join(CHOICES)}").with_values(
-            expected=", ".join(CHOICES), got=name
-        )
+        raise ConfigError(f"unknown device {name}", advice=f"choose one of {', '.join(CHOICES)}")
     where = CPU
     if name == "cuda":
         where = select_gpu(number)

@@ -28,13 +28,9 @@ def read_document(path: Path) -> dict[str, Any] | None:
     try:
         loaded = parse_json(read_bounded(path, DOCUMENT_BYTES_MAX))
     except (ValueError, RecursionError) as error:
-        raise ReportError(f"{path} is damaged: it is not valid JSON ({error})").with_values(
-            expected="a JSON object", got=str(error)
-        ) from error
+        raise ReportError(f"{path} is damaged: it is not valid JSON ({error})") from error
     if not isinstance(loaded, dict):
-        raise ReportError(f"{path} is damaged: it is not a JSON object").with_values(
-            expected="a JSON object", got=type(loaded).__name__
-        )
+        raise ReportError(f"{path} is damaged: it is not a JSON object")
     return loaded
 
 
@@ -46,9 +42,7 @@ def read_bounded(path: Path, most: int) -> bytes:
     """
     size = path.stat().st_size
     if size > most:
-        raise ReportError(f"{path} is too large: it is {size} bytes, and the limit is {most}").with_values(
-            expected=f"at most {most} bytes", got=str(size)
-        )
+        raise ReportError(f"{path} is too large: it is {size} bytes, and the limit is {most}")
     return path.read_bytes()
 
 

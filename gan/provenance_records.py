@@ -102,9 +102,7 @@ class StageRecord:
         try:
             inputs, details = value["inputs"], value["details"]
             if not isinstance(inputs, list) or not isinstance(details, list):
-                raise StageError("the inputs and details of a stage record must be lists").with_values(
-                    expected="lists of inputs and details", got=str(value)
-                )
+                raise StageError("the inputs and details of a stage record must be lists")
             return cls(
                 label=str(value["label"]),
                 stage_type=StageType[str(value["stage_type"]).upper()],
@@ -114,9 +112,7 @@ class StageRecord:
                 details=tuple((str(key), str(text)) for key, text in details),
             )
         except (KeyError, ValueError, TypeError) as error:
-            raise StageError(f"cannot read a stage record ({type(error).__name__}: {error})").with_values(
-                got=f"{type(error).__name__}: {error}"
-            ) from error
+            raise StageError(f"cannot read a stage record ({type(error).__name__}: {error})") from error
 
 
 def make_record(
@@ -220,23 +216,15 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
     try:
         loaded: object = parse_json(read_bounded(path, DOCUMENT_BYTES_MAX))
     except (ValueError, RecursionError) as error:
-        raise StageError(f"the stage file {path} is not JSON: {error}").with_values(
-            got=f"{path}: {error}"
-        ) from error
+        raise StageError(f"the stage file {path} is not JSON: {error}") from error
     if not isinstance(loaded, dict) or loaded.get("format") != FORMAT:
-        raise StageError(f"the stage file {path} is not in the {FORMAT} format").with_values(
-            expected=FORMAT, got=str(path)
-        )
+        raise StageError(f"the stage file {path} is not in the {FORMAT} format")
     items = loaded.get("stages")
     if not isinstance(items, list):
-        raise StageError(f"the stage file {path} has no list of stages").with_values(
-            expected="a list of stages", got=type(items).__name__
-        )
+        raise StageError(f"the stage file {path} has no list of stages")
     return extend([StageRecord.from_json(item) for item in items])
 
 
 def _check(holds: bool, what: str, expected: str, got: str) -> None:  # noqa: FBT001 - a guard
     if not holds:
-        raise StageError(
-            f"a stage record is invalid ({what}): {got:.300}", advice=f"use {expected}"
-        ).with_values(expected=expected, got=got)
+        raise StageError(f"a stage record is invalid ({what}): {got:.300}", advice=f"use {expected}")

@@ -65,6 +65,4 @@ class FileRejected(ExplainedError):
 def check_range(name: str, value: int, least: int, most: int) -> None:
     """Raise `ConfigError` unless `least` <= `value` <= `most`. The message calls the setting `name`."""
     if not least <= value <= most:
-        raise ConfigError(f"{name} must be from {least} to {most}, not {value}").with_values(
-            expected=f"{least}..{most}", got=str(value)
-        )
+        raise ConfigError(f"{name} must be from {least} to {most}, not {value}")

@@ -77,7 +77,7 @@ def unreachable(api: str, error: Exception, *, was_reached: bool) -> Unreachable
         message, advice = f"the connection to the node at {api} was interrupted: {reason}", CHECK_THE_LINE
     else:
         message, advice = message + _proxy_note(api), START_THE_NODE
-    failure = UnreachableError(message, advice=advice).with_values(expected="an answer", got=reason)
+    failure = UnreachableError(message, advice=advice)
     failure.code = _code_of(error)
     failure.names_node = True
     return failure

@@ -36,7 +36,7 @@ def read_digest(text: str) -> bytes:
         raise UsageError(
             f"{text!r} is not a hash of {HASH_DIGITS} hex digits",
             advice="to specify a file, pass a pathlib.Path",
-        ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
+        )
     return found
 
 

@@ -76,14 +76,14 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
         raise UsageError(
             f"{without_credentials(text)[:80]!r} is a URL, not a batch id",
             advice="to follow a link that you trust, pass read_link(text)",
-        ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
+        )
     if (start := parse_short_id(text)) is None:
         search = join_words(["facechain", "list", *text.replace("-", " ").split()])
         is_title = text.isprintable() and not re.search(r"/|[0-9a-fA-F]{8}|^[0-9a-fA-F ]*$", text)
         raise UsageError(
             f"{text[:80]!r} is not a batch id of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: {hash_fault(text)}",
             advice=Step("to find the batch's id, run ", Command(search if is_title else "facechain list")),
-        ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
+        )
     ids = sorted(set(await client.batch_ids(start)))
     if not ids:
         raise NotFoundError(

@@ -206,9 +206,6 @@ class NodeApi(NodeSession):
                     f"statement {statement_id.hex()} has only {found.confirmations} of {confirmations} "
                     f"confirmations after {timeout_seconds:g} s",
                     advice="the node still has the statement; check again later",
-                ).with_values(
-                    expected=f"{confirmations} confirmations within {timeout_seconds:g} s",
-                    got=f"{found.confirmations}, {found.receipt}",
                 )
             await asyncio.sleep(poll_seconds)
 

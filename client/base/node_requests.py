@@ -113,7 +113,6 @@ class NotANode(UnreachableError, AnswerError):
         """Describe the failure. `request` is text with the HTTP method and the URL of the request."""
         message = f"{request} was answered with status {status} by a server that is not a facechain node"
         ClientError.__init__(self, message, advice=advice)
-        self.with_values(expected="an answer of a facechain node", got=f"status {status}")
         self.status = status
         self.code = _PROXY_CODES.get(status, "proxy-refused" if 300 <= status < 500 else "not-a-node")
 

@@ -28,7 +28,7 @@ def base_url(api: str) -> str:
         shown = re.sub(r"^(\w+:/+)?.*@", r"\1", api, flags=re.DOTALL)
         raise UsageError(
             f"the node's address {shown!r} is not valid", advice=f"use a URL such as {DEFAULT_API}"
-        ).with_values(expected="a URL such as http://127.0.0.1:7441", got=repr(shown))
+        )
     return text.rstrip("/")
 
 

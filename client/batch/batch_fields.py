@@ -19,9 +19,7 @@ class BatchFields:
 
     def _refuse(self, name: str, expected: str) -> BatchRejected:
         got = repr(self.content.get(name))[:80]
-        return BatchRejected(f"{self.what}: {name} must be {expected}, not {got}").with_values(
-            expected=expected, got=got
-        )
+        return BatchRejected(f"{self.what}: {name} must be {expected}, not {got}")
 
     def number(self, name: str) -> int:
         value = self.content.get(name)

@@ -226,7 +226,7 @@ def _read_unchanged(source: Source, name: str, digest: bytes) -> bytes:
             return data
     raise BatchRejected(
         f"{source.describe(name)} has changed since the batch was read", advice="submit the batch again"
-    ).with_values(expected=f"SHA-256 {digest.hex()}", got="another file")
+    )
 
 
 def read_produced_file(path: Path, name: str, max_bytes: int) -> bytes:
@@ -363,7 +363,7 @@ def _check_none_produced(source: Source) -> None:
             raise BatchRejected(
                 f"{folder} is a produced batch mixed in with other files",
                 advice="pass that folder to --batch, or pass its images/ folder to register the images as plain files",
-            ).with_values(expected="a produced batch by itself", got="one among other files")
+            )
 
 
 def _sidecars(source: Source) -> frozenset[str]:
@@ -468,9 +468,6 @@ def _records(source: Source, facts: BatchFields) -> Records:
         raise BatchRejected(
             f"{source.describe(RECORDS_FILE)} has {len(packed)} bytes, but must have {RECORD_BYTES} for "
             f"each of the batch's {count} images, and a batch needs at least one image"
-        ).with_values(
-            expected=f"{count} records, {count * RECORD_BYTES} bytes, at least one record",
-            got=f"{len(packed)} bytes",
         )
     return Records(packed)
 
@@ -489,28 +486,21 @@ def _compare(source: Source, facts: BatchFields, records: Records, images: Seque
                 raise BatchRejected(
                     f"{source.describe(image.name)} has the {what} {got.hex()}, but {RECORDS_FILE} lists {expected.hex()}",
                     advice=_PRODUCE_AGAIN,
-                ).with_values(expected=f"{what} {expected.hex()} as in {RECORDS_FILE}", got=got.hex())
+                )
     size = (facts.number("width"), facts.number("height"))
     if size != (images[0].width, images[0].height):
         raise BatchRejected(
             f"{facts.what} states the size {size[0]} x {size[1]}, but the images are {images[0].width} x {images[0].height}"
-        ).with_values(
-            expected=f"the images' size {images[0].width} x {images[0].height}", got=f"{size[0]} x {size[1]}"
         )
     manifest = manifest_bytes(images)
     if MANIFEST_FILE not in source.names:
-        raise BatchRejected(
-            f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN
-        ).with_values(expected=MANIFEST_FILE, got="none")
+        raise BatchRejected(f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN)
     stored = source.read(MANIFEST_FILE, max_bytes=MANIFEST_BYTES_MAX)
     # Git on Windows changes the line end. The registered hash is that of the manifest as it was written.
     if stored.replace(b"\r\n", b"\n") != manifest or sha256(manifest) != facts.hash("manifest_sha256"):
         raise BatchRejected(
             f"{source.describe(MANIFEST_FILE)} does not match the images or {BATCH_FILE}",
             advice=_PRODUCE_AGAIN,
-        ).with_values(
-            expected=f"the manifest of these images, SHA-256 {sha256(manifest).hex()}",
-            got=sha256(stored).hex(),
         )
     _check_perceptual_hashes(source, b"".join(image.phash for image in images), public=facts.flag("public"))
 
@@ -526,13 +516,11 @@ def _check_perceptual_hashes(source: Source, phashes: bytes, *, public: bool) ->
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
             advice="the file was written by another version of facechain; produce the batch again",
-        ).with_values(expected="the perceptual hashes of these images", got="others")
+        )
     if public and not is_there:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} is missing, but is required for a public batch",
             advice="copy the folder again, or submit its images/ folder as plain files",
-        ).with_values(
-            expected=f"the perceptual hashes of a public batch, {len(phashes)} bytes", got="nothing"
         )
 
 

@@ -43,9 +43,6 @@ def encrypted_records(
                 f"{folder.path}: {file} would be {encrypted_image_size(len(data)):,} bytes once encrypted, "
                 f"but the limit is {max_bytes:,}",
                 advice="save the image as a smaller file, or ask the node's operator to raise the max_image_mib setting",
-            ).with_values(
-                expected=f"at most {max_bytes:,} bytes once it is encrypted",
-                got=f"{encrypted_image_size(len(data)):,}",
             )
         names[digest] = sha256(encrypt_image(data, key))
     return Records.of(replace(record, file_hash=names[record.file_hash]) for record in folder.records)

@@ -22,11 +22,7 @@ class ListedImages:
         given: Sequence[object] = images  # callers may be untyped, and a str is a sequence too
         for image in given:
             if not isinstance(image, Path | bytes):
-                raise BatchRejected(
-                    f"each image must be a pathlib.Path or bytes, not {type(image).__name__}"
-                ).with_values(
-                    expected="a list of pathlib.Path or bytes", got=f"one with {type(image).__name__}"
-                )
+                raise BatchRejected(f"each image must be a pathlib.Path or bytes, not {type(image).__name__}")
         self._images = images
         self.litter: tuple[str, ...] = ()
         self.names = tuple(f"{number:08d}.png" for number in range(len(images)))
@@ -41,9 +37,7 @@ class ListedImages:
         if isinstance(image, Path):
             return read_path(str(image), max_bytes, BatchRejected)
         if len(image) > max_bytes:
-            raise BatchRejected(
-                f"{self.describe(name)} is larger than the limit of {max_bytes} bytes"
-            ).with_values(expected=f"at most {max_bytes} bytes", got="more")
+            raise BatchRejected(f"{self.describe(name)} is larger than the limit of {max_bytes} bytes")
         return image
 
     def head(self, name: str) -> bytes:

@@ -9,7 +9,7 @@ from typing import Final
 
 from facechain.media.files.image_finder import is_folder_or_archive
 from facechain.media.files.nested_archives import open_container
-from facechain.media.formats.identification import describe_bytes, describe_non_image, format_of
+from facechain.media.formats.identification import describe_non_image, format_of
 from facechain.system.files.file_sources import HEAD_BYTES, Source
 from facechain.system.files.unreadable_forms import SPLIT_ZIP, why_unreadable
 
@@ -30,14 +30,10 @@ def open_source(path: Path, *, keep_broken: bool = False) -> Iterator[Source]:
             yield source
         return
     if not path.is_file():
-        raise BatchRejected(
-            f"{path} does not exist or is not a regular file", advice=f"specify {EXPECTED}"
-        ).with_values(expected=EXPECTED, got="nothing there")
+        raise BatchRejected(f"{path} does not exist or is not a regular file", advice=f"specify {EXPECTED}")
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
     if format_of(head) is None:
         cause = SPLIT_ZIP if why_unreadable(head) == SPLIT_ZIP else f"it is {describe_non_image(head)}"
-        raise BatchRejected(f"{path} is not {EXPECTED}: {cause}").with_values(
-            expected=EXPECTED, got=describe_bytes(head)
-        )
+        raise BatchRejected(f"{path} is not {EXPECTED}: {cause}")
     yield ListedImages([path])

@@ -92,14 +92,12 @@ def examine_each(
     the GIL. If there are thousands of them, worker processes share the work instead.
     """
     if not names:
-        raise BatchRejected(f"{path} contains no images").with_values(
-            expected="at least one image", got="none"
-        )
+        raise BatchRejected(f"{path} contains no images")
     if len(names) > IMAGES_MAX:
         raise BatchRejected(
             f"{path} has {len(names)} images, but the limit is {IMAGES_MAX}",
             advice="split it into smaller batches",
-        ).with_values(expected=f"at most {IMAGES_MAX} images", got=str(len(names)))
+        )
     size = max(1, min(GROUP_IMAGES, len(names) // (GROUPS_EACH * DECODERS)))
     groups = (names[start : start + size] for start in range(0, len(names), size))
     done, ahead = 0, 1
@@ -196,7 +194,4 @@ def _check_size(source: Source, first: ImageFacts, image: ImageFacts) -> None:
         raise BatchRejected(
             f"{source.describe(image.name)} is {image.width} x {image.height} pixels, but {first.name} is {first.width} x {first.height}",
             advice="submit a separate batch for each image size",
-        ).with_values(
-            expected=f"{first.width} x {first.height} pixels as {first.name}",
-            got=f"{image.width} x {image.height}",
         )

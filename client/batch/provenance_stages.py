@@ -176,9 +176,7 @@ def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
     Raises BatchRejected if the list is invalid. `what` names the file in that error.
     """
     if not isinstance(value, list) or len(value) > STAGES_MAX:
-        raise BatchRejected(
-            f"{what}: stages must be a list of at most {STAGES_MAX}, not {repr(value)[:80]}"
-        ).with_values(expected=f"a list of at most {STAGES_MAX}", got=repr(value)[:80])
+        raise BatchRejected(f"{what}: stages must be a list of at most {STAGES_MAX}, not {repr(value)[:80]}")
     found: dict[str, StageDraft] = {}
     for number, item in enumerate(value):
         where = f"{what}: stage {number}"
@@ -186,12 +184,10 @@ def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
         if not draft.label or draft.label in found or is_statement_id(draft.label):
             raise BatchRejected(
                 f"{where} needs a unique label that is not 64 hex digits, not {draft.label[:80]!r}"
-            ).with_values(expected="a label of its own, not 64 hex digits", got=draft.label)
+            )
         unknown = [name for name in draft.inputs if name not in found and not is_statement_id(name)]
         if unknown:
-            raise BatchRejected(
-                f"{where} has the input {unknown[0][:80]!r}, which is not an earlier stage"
-            ).with_values(expected="inputs that come before it", got=unknown[0])
+            raise BatchRejected(f"{where} has the input {unknown[0][:80]!r}, which is not an earlier stage")
         found[draft.label] = draft
     return tuple(found.values())
 
@@ -220,7 +216,7 @@ def _read(item: Any, where: str) -> StageDraft:
             f"{where} is not a valid stage record: {repr(error)[:120]}",
             advice="a stage needs label, stage_type, artifact (a hash in hex), inputs, name and details (pairs "
             "of strings)",
-        ).with_values(expected="a stage record", got=f"{error!r}"[:120]) from error
+        ) from error
     return draft
 
 

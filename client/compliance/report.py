@@ -111,9 +111,7 @@ async def check_compliance(
     Return the report. `AsyncNodeClient.compliance` describes the arguments.
     """
     if sample < 1:
-        raise UsageError(f"the sample must have at least one image, not {sample}").with_values(
-            expected="at least one image", got=sample
-        )
+        raise UsageError(f"the sample must have at least one image, not {sample}")
     if originals is not None and images is None:
         raise UsageError(
             "the marked files are required, because originals are matched to them by name",

@@ -59,5 +59,5 @@ def prepare_database(connection: sqlite3.Connection, database: Path) -> None:
         raise CheckFailedError(
             f"{database} has format {version}, but this release reads only {VERSION}",
             advice="upgrade facechain",
-        ).with_values(expected=f"format {VERSION}", got=version)
+        )
     connection.executescript(_LATER_TABLES)

@@ -32,9 +32,7 @@ async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str
     try:
         found = with_name(name, note)
     except DecodeError as error:
-        raise UsageError(f"--name must be {error.expected}, not {error.got}").with_values(
-            expected=error.expected, got=error.got
-        ) from error
+        raise UsageError(f"--name must be {error.expected}, not {error.got}") from error
     roles, proposals = await client.roles(None), await client.proposals()
     if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
         raise UsageError(

@@ -244,9 +244,6 @@ class BatchDelivery:
                         "the node still has the batch; run the same command again to keep waiting",
                         kind=StepKind.REPEATS,
                     ),
-                ).with_values(
-                    expected=f"{wait} confirmations within {self._timeout_seconds:g} s",
-                    got=f"{done}, {self.receipt and self.receipt.level}",
                 )
             if not await sender.is_all_held():
                 await self._send_statements(sender)

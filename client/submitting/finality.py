@@ -81,7 +81,7 @@ async def wait_until_final(
             raise CheckFailedError(
                 f"your submission is on the chain, but is still not final after {waited}: {reach}",
                 advice=Plan(resume and Step("to keep waiting, ", resume), _SHOW_VOTES),
-            ).with_values(expected=f"a checkpoint within {waited}", got=f"one at height {final}")
+            )
         await asyncio.sleep(POLL_SECONDS)
 
 

@@ -104,6 +104,4 @@ def check_same_network(
         raise RefusedError(
             f"the node at {client.api} is on network {found.name} ({found.network_id.hex()}), not on the network of {of}, {expected.hex()}",
             advice=Step("check the address and the data directory", kind=StepKind.CHANGES_NODE),
-        ).with_values(
-            expected=f"the network of {of}, {expected.hex()}", got=f"{found.network_id.hex()} ({found.name})"
         )

@@ -240,10 +240,7 @@ async def create_checkpoint(
     wanted = tip - MARGIN_BLOCKS if height is None else height
     if not 0 <= wanted <= tip:
         block = f"block {MARGIN_BLOCKS} blocks below the tip" if height is None else f"block {height}"
-        raise UsageError(f"there is no {block}: the node's tip is at height {tip}").with_values(
-            expected=f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}",
-            got=str(tip if height is None else height),
-        )
+        raise UsageError(f"there is no {block}: the node's tip is at height {tip}")
     signer = CheckpointSigner.of(data_dir, author.key, node.network_id)
     if (status := await signer.sent_vote(client, wanted)) is not None:
         on_known(wanted)
@@ -308,9 +305,7 @@ def _uncontradicted_hash(
     """
     found = checkpoint_status.chain.get(height)
     if found is None:
-        raise RefusedError(
-            f"the node has no block {height}: its tip is at height {checkpoint_status.height}"
-        ).with_values(expected=f"a chain with block {height}", got=f"a tip at {checkpoint_status.height}")
+        raise RefusedError(f"the node has no block {height}: its tip is at height {checkpoint_status.height}")
     vote = _conflicting_vote(checkpoint_status, height, votes)
     if vote is None:
         return found
@@ -325,7 +320,4 @@ def _uncontradicted_hash(
     raise Contradiction(
         f"this key {found_text}",
         advice=advice,
-    ).with_values(
-        expected=f"{vote.hash.hex()}, which this key signed as a checkpoint",
-        got=f"a tip at {checkpoint_status.height}" if here is None else here.hex(),
     )

@@ -71,7 +71,7 @@ class Vote:
             raise CheckFailedError(
                 f"{what} is damaged: one of its lines is not a vote",
                 advice=None if number is None else damaged_vote(what, number),
-            ).with_values(expected="votes, one a line", got="another line") from error
+            ) from error
 
 
 def _line_number(path: Path, line: bytes) -> int | None:

@@ -185,7 +185,7 @@ class Training:
             raise ConfigError(
                 f"the run in {self._folder} was started with different data or options: {state.get('plan')}",
                 advice="use the original data and options, or train into a new folder",
-            ).with_values(expected=str(state.get("plan")), got=str(asdict(self.plan)))
+            )
         for name, part in self._parts.items():
             part.load_state_dict(state_tensors(state, name))
         self.done, self.processor_seconds = int(str(state["done"])), float(str(state["processor_seconds"]))

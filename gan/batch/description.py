@@ -199,7 +199,7 @@ def open_same_generator(path: Path, digest: bytes) -> AnyGenerator:
         raise CheckpointError(
             f"the generator at {path} is missing or different on one of the Ray workers",
             advice="copy the same file to every worker",
-        ).with_values(expected=digest.hex(), got="none" if found is None else found.hex())
+        )
     return open_any_generator(path)[0]
 
 

@@ -57,14 +57,12 @@ class ImageStore:
             raise MissingPackageError(
                 f"the image store {self._shown} requires a package that is not installed ({error})",
                 advice=Step("for S3, ", install_advice("s3")),
-            ).with_values(
-                expected="its package, such as s3fs for s3://", got=self._describe(error)
             ) from error
         except Exception as error:  # some file systems connect at once; see `check`
             raise ImageStoreError(
                 f"cannot open the image store {self._describe(error)}",
                 advice="specify a folder or an fsspec URL",
-            ).with_values(expected="a folder or a URL fsspec knows", got=self._describe(error)) from error
+            ) from error
         self._files: Any = filesystem
         self._root = str(root).rstrip("/")
         protocol = filesystem.protocol
@@ -82,9 +80,7 @@ class ImageStore:
     def path(self, name: bytes) -> str:
         """Return the path at which the image file with the SHA-256 `name` is stored."""
         if len(name) != HASH_BYTES:
-            raise ImageStoreError(
-                f"an object name must be {HASH_BYTES} bytes long, not {len(name)}"
-            ).with_values(expected=f"{HASH_BYTES} bytes", got=str(len(name)))
+            raise ImageStoreError(f"an object name must be {HASH_BYTES} bytes long, not {len(name)}")
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
 
@@ -112,7 +108,7 @@ class ImageStore:
             raise ImageStoreError(
                 f"cannot reach the image store {self._describe(error)}",
                 advice="check the store's URL and your credentials",
-            ).with_values(got=self._describe(error)) from error
+            ) from error
 
     def _describe(self, error: Exception) -> str:
         """Return the store's URL and the cause of an error, for a message."""
@@ -134,7 +130,7 @@ class ImageStore:
         if len(data) > MAX_OBJECT_BYTES:
             raise ImageStoreError(
                 f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
-            ).with_values(expected=f"{MAX_OBJECT_BYTES} bytes", got=str(len(data)))
+            )
         name = hashlib.sha256(data).digest()
         final = self.path(name)
         try:
@@ -208,7 +204,7 @@ class ImageStore:
         return ImageStoreError(
             f"cannot write to the image store {self._describe(error)}",
             advice=f"free some space, or {OTHER_STORE}" if is_full else f"check the store, or {OTHER_STORE}",
-        ).with_values(got=self._describe(error))
+        )
 
     def _holds(self, path: str, data: bytes) -> bool:
         try:
@@ -244,16 +240,14 @@ class ImageStore:
         except FileNotFoundError as error:
             raise ImageStoreError(
                 f"image {name.hex()} is not available in the store {self._shown}"
-            ).with_values(got=name.hex()) from error
-        except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot read the image store {self._describe(error)}").with_values(
-                got=self._describe(error)
             ) from error
+        except Exception as error:  # see `check`
+            raise ImageStoreError(f"cannot read the image store {self._describe(error)}") from error
         actual = hashlib.sha256(data).digest()
         if actual != name:
             raise ImageStoreError(
                 f"the stored image {self._scrubbed(path)} was altered: its SHA-256 is now {actual.hex()}"
-            ).with_values(expected=name.hex(), got=actual.hex())
+            )
         return data
 
 

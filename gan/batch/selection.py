@@ -91,9 +91,7 @@ def select_images(
         FilterError: so few images pass that the generator may have memorised its training set.
     """
     if count < 1:
-        raise FilterError(f"a batch needs at least 1 image, not {count}").with_values(
-            expected="at least 1", got=str(count)
-        )
+        raise FilterError(f"a batch needs at least 1 image, not {count}")
     from threadpoolctl import threadpool_limits
 
     with (
@@ -201,23 +199,20 @@ class _Collector:
 
     def too_few(self, count: int) -> FilterError:
         remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
-        expected = f"{count} of at most {self.candidates} candidates"
         if len(self.blank) == self.candidates:
             return FilterError("every image is blank", advice="check the program that made the images")
         if self.duplicates > self.rejected:
             return FilterError(
                 f"the generator produces too many duplicates: {remain} after removing them",
                 advice="check that the generator's output depends on its input, or train it further",
-            ).with_values(expected=expected, got=str(len(self.indices)))
+            )
         advice = "the generator may have memorised its training set: do not release it"
         if self._per_person > 1:
             advice = (
                 "a person is dropped if any of their images is rejected, so try a lower --per-person. "
                 f"If that does not help, {advice}"
             )
-        return FilterError(
-            f"the release filter rejected too many faces: {remain}", advice=advice
-        ).with_values(expected=expected, got=str(len(self.indices)))
+        return FilterError(f"the release filter rejected too many faces: {remain}", advice=advice)
 
 
 def _is_blank(image: Pixels) -> bool:

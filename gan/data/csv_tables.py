@@ -69,9 +69,7 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
         DatasetError: the table is too large, or its text is malformed or in an unknown encoding.
     """
     if file.size_bytes > MAX_TABLE_BYTES:
-        raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes").with_values(
-            expected=f"at most {MAX_TABLE_BYTES} bytes", got=str(file.size_bytes)
-        )
+        raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
     form = detect_dialect(sample, lambda cells: is_header(frozenset(map(_column, cells))))
@@ -137,7 +135,7 @@ def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
             if len(line) > MAX_LINE_CHARACTERS:
                 raise DatasetError(
                     f"{file.path} line {number} is too long; the limit is {MAX_LINE_CHARACTERS} characters"
-                ).with_values(expected=f"at most {MAX_LINE_CHARACTERS} characters")
+                )
             yield line
 
 
@@ -156,9 +154,7 @@ def _rows(file: File, form: Dialect) -> Iterator[CsvRow]:
         except UnicodeDecodeError as error:
             raise _unreadable(file, form.encoding) from error
         except csv.Error as error:
-            raise DatasetError(f"{file.path} line {reader.line} cannot be read as CSV: {error}").with_values(
-                expected="CSV in UTF-8", got=str(error)
-            ) from error
+            raise DatasetError(f"{file.path} line {reader.line} cannot be read as CSV: {error}") from error
 
 
 def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
@@ -180,4 +176,4 @@ def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
         f"{file.path} line {number} cannot be read as UTF-8: "
         f"{around.strip().decode('ascii', 'backslashreplace')}",
         advice=f"save it as '{form} UTF-8'",
-    ).with_values(expected=f"{form} in UTF-8", got=around.strip().decode("ascii", "backslashreplace"))
+    )

@@ -151,18 +151,12 @@ def open_array(path: Path) -> FaceSet:
     try:
         images = np.load(path, mmap_mode="r", allow_pickle=False)
     except (OSError, ValueError, EOFError) as error:
-        raise DatasetError(f"cannot read {path} as a NumPy file: {error}").with_values(
-            expected="a NumPy file", got=f"{path}: {error}"
-        ) from error
+        raise DatasetError(f"cannot read {path} as a NumPy file: {error}") from error
     got = f"{images.dtype} {images.shape}" if isinstance(images, np.ndarray) else type(images).__name__
     if not isinstance(images, np.ndarray) or images.dtype != np.uint8 or images.shape[3:] != (3,):
-        raise DatasetError(
-            f"{path} is not an array of images: it must be uint8 (N, H, W, 3), not {got}"
-        ).with_values(expected="uint8 (N, H, W, 3)", got=got)
+        raise DatasetError(f"{path} is not an array of images: it must be uint8 (N, H, W, 3), not {got}")
     if not 1 <= len(images) <= MAX_IMAGES:
-        raise DatasetError(
-            f"{path} must contain between 1 and {MAX_IMAGES} images, not {len(images)}"
-        ).with_values(expected=f"1..{MAX_IMAGES}", got=str(len(images)))
+        raise DatasetError(f"{path} must contain between 1 and {MAX_IMAGES} images, not {len(images)}")
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     return FaceSet(
@@ -193,9 +187,7 @@ def open_dataset(
         DatasetError: the path is missing, has no image, or images cannot be decoded.
     """
     if not path.exists():
-        raise DatasetError(
-            f"data set not found: {path}", advice="specify a folder or a zip archive"
-        ).with_values(expected="a folder or a zip archive", got=str(path))
+        raise DatasetError(f"data set not found: {path}", advice="specify a folder or a zip archive")
     census = IngestStatistics()
     people = IdentityResolver(census, rules)
     intake = ImageLoader(resolution=resolution, census=census, cut=cut, progress=progress)

@@ -181,14 +181,12 @@ class ImageLoader:
 
     def _check_fits(self, path: str, frame: Pixels) -> None:
         if len(self._frames) >= MAX_IMAGES:
-            raise DatasetError(f"the data set has too many images; the limit is {MAX_IMAGES}").with_values(
-                expected=f"at most {MAX_IMAGES}", got="more"
-            )
+            raise DatasetError(f"the data set has too many images; the limit is {MAX_IMAGES}")
         if self._frames and frame.shape != self._frames[0].shape:
             raise DatasetError(
                 f"{path} is not the same size as the first image: {frame.shape[:2]} instead of "
                 f"{self._frames[0].shape[:2]}"
-            ).with_values(expected=str(self._frames[0].shape[:2]), got=str(frame.shape[:2]))
+            )
 
     def _add(self, name: str, path: str, frame: Pixels, content: bytes) -> None:
         self._digest.update(_digest_entry(name, content))
@@ -220,8 +218,6 @@ class ImageLoader:
             raise DatasetError(
                 f"no images found in the data set {source}{left}",
                 advice=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
-            ).with_values(
-                expected=", ".join(item.name for item in PHOTOGRAPHS), got=f"none in {source}{left}"
             )
         return np.stack(self._frames)
 

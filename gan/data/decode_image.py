@@ -111,14 +111,11 @@ def decode_image(
             advice="or save the file as JPEG"
             if error.code == "image-library"
             else "repair this file, or move it out of the folder",
-        ).with_values(
-            expected="" if is_other else error.expected,
-            got="nothing that is an image" if is_other else error.got,
         ) from error
     except (OSError, ValueError, SyntaxError) as error:
         raise DatasetError(
             f"{name} cannot be decoded: {error}", advice="remove or repair this file"
-        ).with_values(got=str(error)) from error
+        ) from error
     return (cut or fit)(colour, resolution)
 
 
@@ -140,7 +137,7 @@ def _decode(name: str, image: ImageFile, resolution: int | None, convert: Conver
     if factor > 1 and resolution is None:
         raise DatasetError(
             f"{name} is too large: {image.width}x{image.height} is more than {MAX_SOURCE_PIXELS} pixels"
-        ).with_values(expected=f"at most {MAX_SOURCE_PIXELS} pixels", got=f"{image.width}x{image.height}")
+        )
     drafted = 1
     if factor > 1 and image.format in {"JPEG", "MPO"}:
         drafted = min(factor, SHRINKING[-1])
@@ -208,9 +205,6 @@ def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
             f"{name} is too large: decoding its {image.width}x{image.height} pixels would take "
             f"{needed >> 20} MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
             advice="save it at a smaller size, or as a non-progressive JPEG",
-        ).with_values(
-            expected=f"an image that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
-            got=f"{image.width}x{image.height} pixels, which take {needed >> 20} MiB",
         )
 
 

@@ -64,9 +64,7 @@ class File:
             DatasetError: it is larger than `max_bytes`, or cannot be read.
         """
         if self.size_bytes > max_bytes:
-            raise DatasetError(f"{self.path} is too large; the limit is {max_bytes} bytes").with_values(
-                expected=f"at most {max_bytes} bytes", got=str(self.size_bytes)
-            )
+            raise DatasetError(f"{self.path} is too large; the limit is {max_bytes} bytes")
         with self.open() as file:
             return file.read(self.size_bytes + 1)
 
@@ -82,9 +80,7 @@ def list_files(
         DatasetError: `root` is not a folder or zip archive, cannot be read, or exceeds a limit.
     """
     if not (root.is_dir() or zipfile.is_zipfile(root) or _is_cut_zip(root)):
-        raise DatasetError(
-            f"{root} is not a data set", advice="specify a folder or a zip archive"
-        ).with_values(expected="a folder or a zip archive", got=str(root))
+        raise DatasetError(f"{root} is not a data set", advice="specify a folder or a zip archive")
     skipped = frozenset[str]() if rules is ReadingRules.FIRST else NAS_FOLDER_NAMES
     on_open = partial(_count_skipped, census)
     yield from map(_file, walk_container(root, on_open=on_open, error=_FileError, skip_folders=skipped))
@@ -163,4 +159,4 @@ def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
     except ArchiveUnreadable as error:
         raise DatasetError(
             f"cannot open {what}: {error.message}", advice="unpack it and specify the folder instead"
-        ).with_values(expected=error.expected, got=error.got) from error
+        ) from error

@@ -61,9 +61,7 @@ def score(probabilities: Probabilities, labels: NDArray[np.int64], *, seed: int 
         DatasetError: nothing to compare, or an image has no label.
     """
     if len(labels) == 0 or int(labels.min()) < 0:
-        raise DatasetError("evaluation needs at least one image, and a label for each").with_values(
-            expected="labelled images", got=f"{len(labels)} images, some unlabelled"
-        )
+        raise DatasetError("evaluation needs at least one image, and a label for each")
     predicted = probabilities.argmax(1)
     confusion = confusion_matrix(labels, predicted)
     right = int(np.trace(confusion))

@@ -61,7 +61,4 @@ def check_matches_manifest(folder: Path, faces: LabelledFaces) -> None:
         raise DatasetError(
             f"{folder} has changed since it was produced: its {len(faces)} images do not match the "
             f"{len(expected)} in its manifest"
-        ).with_values(
-            expected=f"the {len(expected)} images of its manifest",
-            got=f"{len(faces)} images, not all the same",
         )

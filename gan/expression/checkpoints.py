@@ -51,9 +51,7 @@ class LoadedClassifier:
         `of` names the run or classifier that `digest` belongs to, for the error message.
         """
         if self.training_digest != digest:
-            raise ConfigError(f"{self.path} was not trained on the same data as {of}").with_values(
-                expected=digest, got=self.training_digest
-            )
+            raise ConfigError(f"{self.path} was not trained on the same data as {of}")
 
 
 def save_classifier(
@@ -90,21 +88,15 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
     if chosen.is_dir():
         chosen = chosen / EXPRESSION_FILE
     if chosen.is_file() and chosen.stat().st_size > MAX_FILE_BYTES:
-        raise CheckpointError(
-            f"the classifier {chosen} is too large; the limit is {MAX_FILE_BYTES} bytes"
-        ).with_values(expected=f"at most {MAX_FILE_BYTES} bytes", got=str(chosen))
+        raise CheckpointError(f"the classifier {chosen} is too large; the limit is {MAX_FILE_BYTES} bytes")
     stored = read_model(chosen, what="expression classifier", form=FORMAT)
     if stored.about.get("classes") != list(CLASSES):
-        raise CheckpointError(f"{chosen} was not trained on the classes {', '.join(CLASSES)}").with_values(
-            expected=", ".join(CLASSES), got=str(stored.about.get("classes"))
-        )
+        raise CheckpointError(f"{chosen} was not trained on the classes {', '.join(CLASSES)}")
     config = from_json(json.dumps(stored.about.get("config")))
     module = ExpressionClassifier(config.classifier)
     partners = stored.about.get("partners", [])
     if not isinstance(partners, list):
-        raise CheckpointError(f"{chosen} is damaged: its partners are not a list").with_values(
-            expected="a list", got=str(partners)
-        )
+        raise CheckpointError(f"{chosen} is damaged: its partners are not a list")
     for partner in partners:
         module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
     replace(stored, weights=dequantize_weights(stored.weights)).fill(module)

@@ -66,38 +66,30 @@ class ClassifierConfig:
         if not self.crop <= self.view <= MAX_ENLARGED:
             raise ConfigError(
                 f"enlarged must be 0 or between {self.crop} and {MAX_ENLARGED}, not {self.enlarged}"
-            ).with_values(expected=f"0, or crop..{MAX_ENLARGED}", got=str(self.enlarged))
+            )
         if self.trunk is Trunk.RESNET18 and (
             self.stem != RESNET_WIDTHS[0] or self.widths != RESNET_WIDTHS[: len(self.widths)]
         ):
             raise ConfigError(
                 f"ResNet-18 requires a stem of {RESNET_WIDTHS[0]} and widths that are a prefix of {RESNET_WIDTHS}, not "
                 f"{self.stem} and {self.widths}"
-            ).with_values(
-                expected=f"{RESNET_WIDTHS[0]} and the first of {RESNET_WIDTHS}",
-                got=f"{self.stem} and {self.widths}",
             )
         if not MIN_CROP <= self.crop <= self.resolution <= MAX_RESOLUTION:
             raise ConfigError(
                 f"the image sizes must satisfy {MIN_CROP} <= crop ({self.crop}) <= resolution ({self.resolution}) "
                 f"<= {MAX_RESOLUTION}"
-            ).with_values(
-                expected=f"{MIN_CROP} <= crop <= resolution <= {MAX_RESOLUTION}",
-                got=f"crop {self.crop}, resolution {self.resolution}",
             )
         channels = (self.stem, *self.widths, self.features, self.module, self.hidden)
         if not self.widths or not all(1 <= width <= MAX_WIDTH for width in channels):
             raise ConfigError(
                 f"the classifier's layer widths must be between 1 and {MAX_WIDTH}, not {channels}"
-            ).with_values(expected=f"1..{MAX_WIDTH}", got=str(channels))
-        if not 0.0 <= self.dropout < 1.0:
-            raise ConfigError(f"dropout must be at least 0 and below 1, not {self.dropout}").with_values(
-                expected="0 <= dropout < 1", got=str(self.dropout)
             )
+        if not 0.0 <= self.dropout < 1.0:
+            raise ConfigError(f"dropout must be at least 0 and below 1, not {self.dropout}")
         if self.last_side < 2:
             raise ConfigError(
                 f"an input size of {self.view} is too small for the widths {self.widths}, which halve it too many times"
-            ).with_values(expected="a side of at least 2 before the pooling", got=str(self.widths))
+            )
 
     @property
     def view(self) -> int:
@@ -156,9 +148,7 @@ class ExpressionConfig:
         check_batch(self.batch, self.total_images, least=2)
         check_range("small_crop", self.small_crop, MIN_CROP, self.classifier.view)
         if not 0.0 < self.decay_share <= 1.0:
-            raise ConfigError(
-                f"the decay share must be above 0 and at most 1, not {self.decay_share}"
-            ).with_values(expected="above 0, up to 1", got=str(self.decay_share))
+            raise ConfigError(f"the decay share must be above 0 and at most 1, not {self.decay_share}")
 
     @property
     def steps(self) -> int:
@@ -284,9 +274,7 @@ PRESETS: Final = {
 def find_preset(name: str) -> ExpressionConfig:
     """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
-        raise ConfigError(f"unknown preset {name}", advice=f"choose one of {', '.join(PRESETS)}").with_values(
-            expected=", ".join(PRESETS), got=name
-        )
+        raise ConfigError(f"unknown preset {name}", advice=f"choose one of {', '.join(PRESETS)}")
     return PRESETS[name]
 
 

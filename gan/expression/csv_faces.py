@@ -62,12 +62,10 @@ def _read(file: File, row: CsvRow) -> PixelRow:
     except ValueError as error:
         raise DatasetError(
             f"{file.path} line {row.line}: pixels must be numbers from 0 to 255 ({error})"
-        ).with_values(expected="numbers from 0 to 255", got=str(error)) from error
+        ) from error
     side = math.isqrt(len(levels))
     if not levels or side * side != len(levels):
-        raise DatasetError(
-            f"{file.path} line {row.line}: {len(levels)} pixels do not form a square"
-        ).with_values(expected="a square", got=f"{len(levels)} numbers")
+        raise DatasetError(f"{file.path} line {row.line}: {len(levels)} pixels do not form a square")
     label = None
     if any(map(row.cells.get, CLASS_COLUMNS)):
         label = row_label(file, row)

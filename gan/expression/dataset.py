@@ -136,9 +136,7 @@ def open_faces(
         DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
     """
     if not path.exists():
-        raise DatasetError(
-            f"data set not found: {path}", advice="specify a folder or a zip archive"
-        ).with_values(expected="a folder or a zip archive", got=str(path))
+        raise DatasetError(f"data set not found: {path}", advice="specify a folder or a zip archive")
     census = IngestStatistics()
     intake = ImageLoader(
         resolution=resolution, census=census, once_anywhere=False, finish=to_grey, progress=progress
@@ -239,7 +237,7 @@ def _labels_of(
             raise DatasetError(
                 f"the FERPlus votes do not match these faces: there are {len(labels.votes)} votes for "
                 f"{len(rows)} rows"
-            ).with_values(expected=f"as many rows as votes, {len(labels.votes)}", got=str(len(rows)))
+            )
         rows = dict(zip(rows, labels.votes, strict=True))
     others = [number for number in range(len(intake.paths)) if number not in rows]
     by_path = dict(zip(others, labels.find([intake.paths[number] for number in others]), strict=True))

@@ -55,9 +55,7 @@ def distribution(probabilities: Probabilities) -> Distribution:
     """
     count = len(probabilities)
     if count == 0:
-        raise DatasetError("a distribution of expressions needs at least one image").with_values(
-            expected="at least one image", got="none"
-        )
+        raise DatasetError("a distribution of expressions needs at least one image")
     top = np.bincount(probabilities.argmax(1), minlength=len(CLASSES))
     confidence, around = _mean(probabilities.max(1))
     shares = []

@@ -25,9 +25,7 @@ def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -
             `out` is one of the inputs.
     """
     if len(paths) < 2:
-        raise ConfigError(f"joining requires at least 2 classifiers, not {len(paths)}").with_values(
-            expected="at least 2", got=str(len(paths))
-        )
+        raise ConfigError(f"joining requires at least 2 classifiers, not {len(paths)}")
     first, *others = parts = [load_classifier(path) for path in paths]
     if out.exists() and any(out.samefile(part.path) for part in parts):
         raise ConfigError(

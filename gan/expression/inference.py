@@ -50,9 +50,7 @@ def predict(
     """
     side = module.config.resolution
     if images.ndim != 3 or images.shape[1:] != (side, side):
-        raise DatasetError(
-            f"the classifier needs images of shape (N, {side}, {side}), not {images.shape}"
-        ).with_values(expected=f"(N, {side}, {side})", got=str(images.shape))
+        raise DatasetError(f"the classifier needs images of shape (N, {side}, {side}), not {images.shape}")
     where = device.torch_device
     module = module.to(where)
 

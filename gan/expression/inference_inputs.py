@@ -42,9 +42,7 @@ def open_images(
     """
     parts = [_open_one(path, resolution, progress) for path in paths]
     if not parts:
-        raise DatasetError(
-            "no images were specified", advice="specify at least one file or folder"
-        ).with_values(expected="at least one path", got="none")
+        raise DatasetError("no images were specified", advice="specify at least one file or folder")
     digest = hashlib.sha256(b"".join(bytes.fromhex(part.digest) for part in parts)).hexdigest()
     return LabelledFaces(
         images=np.concatenate([part.images for part in parts]),
@@ -92,18 +90,12 @@ def batch_file_hashes(folder: Path) -> tuple[bytes, ...]:
     path = folder / MANIFEST_FILE
     try:
         if path.stat().st_size > MAX_MANIFEST_BYTES:
-            raise DatasetError(f"{path} is too large; the limit is {MAX_MANIFEST_BYTES} bytes").with_values(
-                expected=f"{MAX_MANIFEST_BYTES} bytes", got="more"
-            )
+            raise DatasetError(f"{path} is too large; the limit is {MAX_MANIFEST_BYTES} bytes")
         return tuple(bytes.fromhex(item["name"]) for item in parse_json(path.read_bytes())["objects"])
     except OSError as error:
-        raise DatasetError(f"cannot read the manifest {path}: {error.strerror}").with_values(
-            got=f"{path}: {error.strerror}"
-        ) from error
+        raise DatasetError(f"cannot read the manifest {path}: {error.strerror}") from error
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise DatasetError(f"{path} is not a valid manifest ({type(error).__name__}: {error})").with_values(
-            got=f"{type(error).__name__}: {error}"
-        ) from error
+        raise DatasetError(f"{path} is not a valid manifest ({type(error).__name__}: {error})") from error
 
 
 def _open_one(path: Path, resolution: int, progress: Callable[[int], object]) -> LabelledFaces:
@@ -120,9 +112,7 @@ def _open_one(path: Path, resolution: int, progress: Callable[[int], object]) ->
 
 def _open_file(path: Path, resolution: int) -> LabelledFaces:
     if path.stat().st_size > MAX_ENTRY_BYTES:
-        raise DatasetError(f"{path} is too large; the limit is {MAX_ENTRY_BYTES} bytes").with_values(
-            expected=f"{MAX_ENTRY_BYTES} bytes", got=str(path.stat().st_size)
-        )
+        raise DatasetError(f"{path} is too large; the limit is {MAX_ENTRY_BYTES} bytes")
     data = path.read_bytes()
     digest = hashlib.sha256(data)
     return LabelledFaces(

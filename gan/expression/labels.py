@@ -147,7 +147,7 @@ def row_label(file: File, row: CsvRow) -> ExpressionLabel:
         raise DatasetError(
             f"{file.path} line {row.line}: the class {' and '.join(words)!r:.80} is not one of "
             f"{', '.join(CLASSES)}"
-        ).with_values(expected=f"one of {', '.join(CLASSES)}", got=" and ".join(words))
+        )
     usage = usage_of(row.value(USAGE_COLUMNS))
     return ExpressionLabel(number=number, usage=usage, is_numbered=not any(map(_is_class_name, words)))
 
@@ -178,7 +178,7 @@ class LabelResolver:
                 raise DatasetError(
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
                     advice="the table needs a `file` column and a `name` or `label` column",
-                ).with_values(expected="columns file and name or label", got=first_line(file))
+                )
             listed = ((row.line, row.value(FILE_COLUMNS), row_label(file, row)) for row in rows)
             values, disputes = values_by_file(file.path, listed, what="class or usage")
             self._census.remarks += disputes
@@ -225,17 +225,12 @@ def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:
             raise DatasetError(
                 f"{path} has no known class",
                 advice=f"list it in {LABELS_NAME}, or put it into one of the folders {', '.join(CLASSES)}",
-            ).with_values(
-                expected=f"a folder called {', '.join(CLASSES)}, or a row of {LABELS_NAME}",
-                got=f"folder {folder!r}",
             )
         return ExpressionLabel(number=by_folder, usage=usage, is_numbered=is_numbered)
     if by_folder is not None and row.number is not None and by_folder != row.number:
         raise DatasetError(
             f"{path} has two classes: {CLASSES[by_folder]} according to its folder, and "
             f"{CLASSES[row.number]} in {LABELS_NAME}"
-        ).with_values(
-            expected=f"{CLASSES[by_folder]}, its folder", got=f"{CLASSES[row.number]} in {LABELS_NAME}"
         )
     return replace(row, usage=row.usage or usage, is_numbered=row.is_numbered and is_numbered)
 
@@ -249,9 +244,7 @@ def _majority_label(file: File, row: CsvRow) -> ExpressionLabel:
     try:
         votes: Mapping[str, int] = {name: int(row.cells.get(name) or 0) for name in VOTES}
     except ValueError as error:
-        raise DatasetError(f"{file.path} line {row.line}: votes must be numbers ({error})").with_values(
-            expected="numbers", got=str(error)
-        ) from error
+        raise DatasetError(f"{file.path} line {row.line}: votes must be numbers ({error})") from error
     most = max(votes.values())
     names = [name for name, count in votes.items() if count == most]
     number = class_number(names[0]) if len(names) == 1 else None

@@ -87,12 +87,10 @@ class ExpressionClassifier(nn.Module):
             raise ConfigError(
                 f"cannot join classifiers with different image sizes ({self.config.resolution} and "
                 f"{other.config.resolution})"
-            ).with_values(expected=str(self.config.resolution), got=str(other.config.resolution))
+            )
         count = len(self.members) + len(other.members)
         if count > MAX_MEMBERS:
-            raise ConfigError(
-                f"a classifier can contain at most {MAX_MEMBERS} networks, not {count}"
-            ).with_values(expected=f"at most {MAX_MEMBERS}", got=str(count))
+            raise ConfigError(f"a classifier can contain at most {MAX_MEMBERS} networks, not {count}")
         self.partners.extend(other.members)
         other.partners = nn.ModuleList()
 

@@ -108,12 +108,10 @@ def read_table(path: Path, *, file_hashes: Sequence[bytes] | None = None) -> Exp
     if head.get("format") != FORMAT or head.get("classes") != list(CLASSES):
         raise DatasetError(
             f"{path} is not a table of expressions in the format {FORMAT}, with classes {', '.join(CLASSES)}"
-        ).with_values(expected=f"{FORMAT} with classes {', '.join(CLASSES)}", got=str(head)[:MAX_LINE_BYTES])
+        )
     images = tuple(_image(path, number, line) for number, line in enumerate(lines, start=2))
     if head.get("count") != len(images):
-        raise DatasetError(
-            f"{path} has {len(images)} images, but its header says {head.get('count')}"
-        ).with_values(expected=str(head.get("count")), got=str(len(images)))
+        raise DatasetError(f"{path} has {len(images)} images, but its header says {head.get('count')}")
     if file_hashes is not None:
         _check_images(path, images, file_hashes)
     return ExpressionTable(classifier=_hash(path, 1, head.get("classifier_sha256")), images=images)
@@ -138,13 +136,9 @@ def _lines(path: Path) -> Iterator[dict[str, Any]]:
                     return
                 yield _decode(path, number, line)
             if file.read(1):
-                raise DatasetError(f"{path} has more than {MAX_BATCH_RECORDS} images").with_values(
-                    expected=f"at most {MAX_BATCH_RECORDS}", got="more"
-                )
+                raise DatasetError(f"{path} has more than {MAX_BATCH_RECORDS} images")
     except OSError as error:
-        raise DatasetError(f"cannot read the predictions {path}: {error.strerror}").with_values(
-            got=f"{path}: {error.strerror}"
-        ) from error
+        raise DatasetError(f"cannot read the predictions {path}: {error.strerror}") from error
 
 
 def _decode(path: Path, number: int, line: bytes) -> dict[str, Any]:
@@ -193,12 +187,12 @@ def _check_images(path: Path, images: Sequence[ImageExpression], file_hashes: Se
     if len(images) != len(file_hashes):
         raise DatasetError(
             f"{path} describes a different set of images: {len(images)} instead of {len(file_hashes)}"
-        ).with_values(expected=f"{len(file_hashes)} images", got=str(len(images)))
+        )
     for image, expected in zip(images, file_hashes, strict=True):
         if image.file_hash != expected:
             raise DatasetError(
                 f"{path} describes a different {image.name}: the recorded SHA-256 does not match the image"
-            ).with_values(expected=expected.hex(), got=image.file_hash.hex())
+            )
 
 
 def _bad(path: Path, number: int, expected: str, got: str) -> DatasetError:

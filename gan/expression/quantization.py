@@ -43,8 +43,6 @@ def dequantize_weights(stored: Mapping[str, Tensor]) -> dict[str, Tensor]:
             if step is None or step.shape != (*value.shape[:1], *[1] * (value.ndim - 1)):
                 raise CheckpointError(
                     f"the classifier file is damaged: the scales for the 8-bit weights {name} are missing"
-                ).with_values(
-                    expected="one for each output", got="none" if step is None else str(tuple(step.shape))
                 )
             weights[name] = value * step
     return weights

@@ -102,9 +102,6 @@ class ExpressionRun:
                 raise DatasetError(
                     f"the data set has no images with the usage {usage}; it has only {faces.usage_counts()}",
                     advice=f"add a labels.csv whose `usage` column includes both {TRAINING} and {SELECTION}",
-                ).with_values(
-                    expected=f"a labels.csv with usage {TRAINING} and {SELECTION}",
-                    got=str(faces.usage_counts()),
                 )
         self.trainer = ExpressionTrainer(config, self.training, device)
         if newest is None and parent is not None:
@@ -131,7 +128,7 @@ class ExpressionRun:
             if expected:
                 raise ConfigError(
                     f"the run was started on different data: it had {expected}, but now has {got}"
-                ).with_values(expected=expected, got=got)
+                )
             self.trainer.restore(load_state(newest))
             rows = [r for r in read_stats(self.folder) if r["images_seen"] <= self.trainer.images_seen]
             write_rows(self.folder / STATS_FILE, rows)

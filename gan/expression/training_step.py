@@ -53,11 +53,9 @@ class ExpressionTrainer:
         if len(faces) < config.batch:
             raise DatasetError(
                 f"the data set ({len(faces)} images) is smaller than a batch of {config.batch}"
-            ).with_values(expected=str(config.batch), got=str(len(faces)))
-        if bool((faces.labels == UNLABELLED).any()):
-            raise DatasetError("the training set has images without a class").with_values(
-                expected="all labelled", got="some are not"
             )
+        if bool((faces.labels == UNLABELLED).any()):
+            raise DatasetError("the training set has images without a class")
         self.config = config
         self.device = device
         self.step = 0
@@ -96,9 +94,6 @@ class ExpressionTrainer:
             raise CheckpointError(
                 f"cannot start from {parent.path}: it has {len(shapes)} network(s) of preset "
                 f"{parent.config.preset}, but the run needs one network of preset {self.config.preset}"
-            ).with_values(
-                expected=f"one network of the preset {self.config.preset}",
-                got=parent.config.preset if len(shapes) == 1 else f"{len(shapes)} joined networks",
             )
         for module in (self.network, self.average.module):
             module.load_state_dict(parent.module.state_dict())
@@ -161,7 +156,7 @@ class ExpressionTrainer:
             raise TrainingDivergedError(
                 f"training diverged at image {self.images_seen}: the loss is {values['loss']}",
                 advice="start again with a lower --learning-rate",
-            ).with_values(expected="a finite loss", got=str(values["loss"]))
+            )
         self._loss.zero_()
         self._right.zero_()
         self._counted = 0
@@ -207,8 +202,6 @@ class ExpressionTrainer:
                 "the training state was saved with a different configuration "
                 f"({differences(before, self.config)})",
                 advice="use a new run folder, or remove the options that changed",
-            ).with_values(
-                expected="the options that it was started with", got=differences(before, self.config)
             )
         limit = min(before.decay_start_images, self.config.decay_start_images)
         if images_seen > limit:
@@ -216,7 +209,7 @@ class ExpressionTrainer:
                 "cannot change the length of the run once the learning rate has started to decay, which "
                 f"happens after {limit} images; the run is at {images_seen}",
                 advice=f"resume with --images {before.total_images} --decay-share {before.decay_share}",
-            ).with_values(expected=f"a state of at most {limit} images", got=f"{images_seen} images")
+            )
 
 
 def _derive(seed: int, purpose: str, counter: int) -> int:

@@ -66,9 +66,7 @@ def captioned_sheet(
         ConfigError: no images, or no columns.
     """
     if not len(images) or columns < 1:
-        raise ConfigError("a contact sheet needs at least one face and one column").with_values(
-            expected="faces and columns", got=f"{len(images)} and {columns}"
-        )
+        raise ConfigError("a contact sheet needs at least one face and one column")
     rows = -(-len(images) // columns)
     top = CAPTION_HEIGHT if title else 0
     cell_width, cell_height = FACE_SIDE + MARGIN, FACE_SIDE + CAPTION_HEIGHT + MARGIN

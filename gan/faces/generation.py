@@ -147,8 +147,6 @@ class Renderer:
             raise ConfigError(
                 f"generator indices must be in ascending order between 0 and {MAX_INDEX}, but they run from "
                 f"{indices[0]} to {indices[-1]}"
-            ).with_values(
-                expected=f"ascending ones from 0 to {MAX_INDEX}", got=f"{indices[0]} to {indices[-1]}"
             )
         wanted = [
             (block, list(members))

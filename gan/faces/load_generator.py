@@ -205,13 +205,13 @@ def find_generator(source: str | Path) -> Path:
             raise CheckpointError(
                 f"the folder {path} contains neither {SAFETENSORS_FILE} nor {ONNX_FILE}",
                 advice="specify a generator file or the folder of a training run",
-            ).with_values(expected="a safetensors file", got=str(path))
+            )
         return exported if is_exported else trained
     if not path.is_file():
         raise CheckpointError(
             f"generator not found: {source}",
             advice=f"specify a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
-        ).with_values(expected="a safetensors file", got=str(source))
+        )
     return path
 
 
@@ -246,7 +246,7 @@ def _is_onnx(path: Path) -> bool:
             f"{path} is a pickle or a zip archive. facechain does not load pickles, because they can run "
             "arbitrary code",
             advice=f"export the generator to ONNX with torch.onnx.export; {EXPORT_ADVICE}",
-        ).with_values(expected="a safetensors file", got=str(path))
+        )
     return path.suffix.lower() != ".safetensors"
 
 
@@ -286,9 +286,7 @@ def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord
     data = target.read_bytes()
     if len(data) > MAX_EMBEDDED_BYTES:
         target.unlink()
-        raise CheckpointError(
-            f"{source} is too large to embed; the limit is {MAX_EMBEDDED_BYTES} bytes"
-        ).with_values(expected=f"at most {MAX_EMBEDDED_BYTES} bytes", got=str(len(data)))
+        raise CheckpointError(f"{source} is too large to embed; the limit is {MAX_EMBEDDED_BYTES} bytes")
     digest = hashlib.sha256(data).digest()
     write_stages(folder, [_stored_in_half(record, digest) for record in stages])
     return digest

@@ -61,7 +61,7 @@ class Portraits:
         if len(self._seed) != SEED_BYTES:
             raise ConfigError(
                 f"the seed is {len(self._seed)} bytes long", advice=f"pass {SEED_BYTES} bytes, or any string"
-            ).with_values(expected=f"{SEED_BYTES} bytes", got=str(len(self._seed)))
+            )
         restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
         self._options = PortraitOptions.parse(restrictions, per_person=per_person, variety=variety)
         self._copies = CopyOptions(border=border, size=size)

@@ -199,9 +199,6 @@ def _registered_file(model: bytes, generator: str | Path | None) -> Path:
         raise OtherModelError(
             f"{named} is not the registered model",
             advice=f"use the generator with SHA-256 {model.hex()}",
-        ).with_values(
-            expected=f"the registered model, SHA-256 {model.hex()}",
-            got=f"{named}, SHA-256 {file_digest(path).hex()}" if path else named,
         )
     return path
 

@@ -390,7 +390,7 @@ def check_calibration_faces(
     if not 0 < rate <= MAX_FALSE_MATCH_RATE:
         raise FilterError(
             f"the false-match rate must be above 0 and at most {MAX_FALSE_MATCH_RATE}, not {rate}"
-        ).with_values(expected=f"above 0, at most {MAX_FALSE_MATCH_RATE}", got=str(rate))
+        )
     for faces, role in ((training, "training"), (held_out, "held-out")):
         people = _count_people(faces)
         if people < MIN_IDENTITIES:
@@ -398,19 +398,19 @@ def check_calibration_faces(
                 f"too few {role} identities to calibrate the release filter: found {people}, but "
                 f"{MIN_IDENTITIES} are needed",
                 advice="add faces of more people, or raise --holdout-share",
-            ).with_values(expected=f"at least {MIN_IDENTITIES} people named in labels.csv", got=str(people))
+            )
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
         raise FilterError(
             f"some people appear in both the training faces and the held-out faces ({len(shared)} in total)"
-        ).with_values(expected="none", got=str(len(shared)))
+        )
     pairs = len(training) * len(held_out) if pairs is None else pairs
     if pairs * rate < 1:
         higher_rate = f", or raise --false-match-rate (at most {MAX_FALSE_MATCH_RATE:g})"
         raise TooFewFacesError(
             f"too few impostor pairs for this false-match rate: found {pairs}, but {round(1 / rate)} are needed",
             advice="use more faces" + (higher_rate if rate < MAX_FALSE_MATCH_RATE else ""),
-        ).with_values(expected=f"at least {round(1 / rate)}", got=str(pairs))
+        )
 
 
 def _within_class_whitening(points: NDArray[np.float64], person: NDArray[np.int64]) -> NDArray[np.float64]:

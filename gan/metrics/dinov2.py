@@ -81,7 +81,7 @@ def _check_file(path: Path, expected: str) -> None:
         raise CheckpointError(
             f"{path} does not match {path.name} from {REPOSITORY}: its SHA-256 is {digest}, not {expected}",
             advice=_BY_HAND,
-        ).with_values(expected=expected, got=digest)
+        )
 
 
 def _download() -> Path:
@@ -90,7 +90,5 @@ def _download() -> Path:
     except ImportError:
         raise
     except Exception as error:  # errors pass through from its HTTP library, which changes between releases
-        raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", advice=_BY_HAND).with_values(
-            got=str(error)
-        ) from error
+        raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", advice=_BY_HAND) from error
     return paths[0].parent

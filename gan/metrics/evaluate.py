@@ -251,7 +251,7 @@ def _check_size(faces: FaceSet, loaded: AnyGenerator) -> None:
     if faces.resolution != side:
         raise DatasetError(
             f"the faces do not match the generator's image size: {faces.resolution} pixels instead of {side}"
-        ).with_values(expected=f"{side}x{side}", got=str(faces.resolution))
+        )
 
 
 def real_samples(faces: FaceSet, options: EvaluationOptions) -> tuple[Pixels, Pixels]:
@@ -266,9 +266,6 @@ def real_samples(faces: FaceSet, options: EvaluationOptions) -> tuple[Pixels, Pi
         raise DatasetError(
             f"too few faces for an evaluation: {options.count} generated, {len(held_out)} held-out and "
             f"{len(training)} training faces; at least {LEAST_IMAGES} of each are needed"
-        ).with_values(
-            expected=f"at least {LEAST_IMAGES} generated, held-out and training faces",
-            got=f"{options.count}, {len(held_out)} and {len(training)}",
         )
     return _at_most(held_out.images, options.count), _at_most(training.images, options.count)
 
@@ -312,9 +309,7 @@ def _judge(
     state = load_state(path)
     config = from_json(str(state.get("config")))
     if config != loaded.config:
-        raise CheckpointError(
-            f"the training state {path} and the generator come from different runs"
-        ).with_values(expected=loaded.config.preset, got=str(path))
+        raise CheckpointError(f"the training state {path} and the generator come from different runs")
     discriminator = make_discriminator(config.discriminator)
     discriminator.load_state_dict(state_tensors(state, "discriminator"))
     discriminator.eval().to(device.torch_device)

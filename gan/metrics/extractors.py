@@ -111,9 +111,7 @@ def open_network(
         return ResNet18(resnet_weights, device)
     if name == DINOV2:
         return Dinov2Small(dinov2_weights, device)
-    raise ConfigError(
-        f"unknown feature network {name}", advice=f"choose one of {', '.join(NAMES)}"
-    ).with_values(expected=", ".join(NAMES), got=name)
+    raise ConfigError(f"unknown feature network {name}", advice=f"choose one of {', '.join(NAMES)}")
 
 
 class EfficientNetLite0:
@@ -318,7 +316,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
         first = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise ConfigError(
             f"{weights} does not contain Inception weights ({first:.300})", advice=f"use {INCEPTION_FILE}"
-        ).with_values(expected=INCEPTION_FILE, got=f"{weights}: {first}") from error
+        ) from error
     return module
 
 
@@ -327,6 +325,4 @@ def _digest(path: Path) -> str:
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except OSError as error:
-        raise ConfigError(f"cannot read the weights {path}: {error.strerror}").with_values(
-            expected="a file", got=f"{path}: {error.strerror}"
-        ) from error
+        raise ConfigError(f"cannot read the weights {path}: {error.strerror}") from error

@@ -61,7 +61,7 @@ def join_earlier(
             raise ReportError(
                 f"the earlier evaluation has a different {name}: {earlier.get(name)} instead of "
                 f"{found.facts[name]}"
-            ).with_values(expected=str(found.facts[name]), got=str(earlier.get(name)))
+            )
     own = {measure.name for measure in found.measures}
     stored = earlier.get("discriminator")
     try:
@@ -71,7 +71,7 @@ def join_earlier(
         raise ReportError(
             f"the earlier evaluation is damaged ({error!r})",
             advice="run facechain evaluate again",
-        ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
+        ) from error
     if has_same_faces is None:
         on_warning(UNCONFIRMED_FACES)
         found = replace(found, facts={**found.facts, DATA_DIGEST: WITHHELD}, faces=EvaluatedFaces())
@@ -140,7 +140,5 @@ def read_earlier(folder: Path) -> dict[str, Any]:
     """
     document = read_document(folder / REPORT_FILE)
     if document is None:
-        raise ReportError(
-            f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing"
-        ).with_values(expected=f"a folder with {REPORT_FILE}", got=str(folder))
+        raise ReportError(f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing")
     return document

@@ -40,7 +40,7 @@ def evaluated_count(count: int, *, training: int, held_out: int) -> int:
             f"too few faces for an evaluation: {count} generated, {held_out} held-out and {training} "
             f"training faces; at least {FACES_MIN} of each are needed",
             advice="raise --evaluate or --holdout-share, or omit --evaluate",
-        ).with_values(expected=f"at least {FACES_MIN}", got=str(least))
+        )
     open_extractor()
     return least
 

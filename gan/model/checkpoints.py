@@ -67,7 +67,7 @@ class ModelFile:
         except RuntimeError as error:
             raise CheckpointError(
                 f"{self.path} does not match its own configuration: {error!s:.300}"
-            ).with_values(got=str(error)) from error
+            ) from error
         module.eval().requires_grad_(requires_grad=False)
 
 
@@ -92,9 +92,7 @@ def read_model(path: Path, *, what: str, form: str) -> ModelFile:
     """
     try:
         if path.stat().st_size > MAX_MODEL_BYTES:
-            raise CheckpointError(
-                f"{path} is too large for a {what}; the limit is {MAX_MODEL_BYTES} bytes"
-            ).with_values(expected=f"at most {MAX_MODEL_BYTES} bytes", got=str(path.stat().st_size))
+            raise CheckpointError(f"{path} is too large for a {what}; the limit is {MAX_MODEL_BYTES} bytes")
         digest = hashlib.sha256(path.read_bytes()).digest()
         with safe_open(path, framework="pt") as file:
             metadata: Mapping[str, str] = file.metadata() or {}
@@ -102,15 +100,13 @@ def read_model(path: Path, *, what: str, form: str) -> ModelFile:
     except (OSError, SafetensorError) as error:
         raise CheckpointError(
             f"cannot read the {what} {path} as a safetensors file: {error!s:.300}"
-        ).with_values(expected="a safetensors file", got=f"{path}: {error}") from error
+        ) from error
     try:
         about: object = parse_json(metadata.get(METADATA_KEY, "null"))
     except ValueError:
         about = None
     if not isinstance(about, dict) or about.get("format") != form:
-        raise CheckpointError(f"{path} is not a facechain {what} (format {form})").with_values(
-            expected=form, got="other metadata"
-        )
+        raise CheckpointError(f"{path} is not a facechain {what} (format {form})")
     widened = {n: value.float() if value.is_floating_point() else value for n, value in weights.items()}
     return ModelFile(about=about, weights=widened, digest=digest, path=path)
 
@@ -207,13 +203,9 @@ def load_state(path: Path) -> dict[str, object]:
     try:
         loaded: object = torch.load(path, map_location="cpu", weights_only=True)
     except Exception as error:  # torch raises a dozen unrelated types for a damaged file
-        raise CheckpointError(f"cannot read the training state {path}: {error!s:.300}").with_values(
-            got=f"{path}: {error}"
-        ) from error
+        raise CheckpointError(f"cannot read the training state {path}: {error!s:.300}") from error
     if not isinstance(loaded, dict):
-        raise CheckpointError(f"{path} is not a training state").with_values(
-            expected="a dictionary", got=str(path)
-        )
+        raise CheckpointError(f"{path} is not a training state")
     return loaded
 
 
@@ -279,7 +271,5 @@ def state_tensors(state: Mapping[str, object], name: str) -> dict[str, Tensor]:
     """Return the `state_dict` that a training state stores under `name`."""
     tensors = state.get(name)
     if not isinstance(tensors, dict):
-        raise CheckpointError(f"the training state is damaged: its {name} part is missing").with_values(
-            expected=name, got=str(sorted(state))
-        )
+        raise CheckpointError(f"the training state is damaged: its {name} part is missing")
     return tensors

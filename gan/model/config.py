@@ -101,18 +101,13 @@ class GeneratorConfig:
 
     def __post_init__(self) -> None:
         if self.family is Family.PERCEPTUAL:
-            raise ConfigError(
-                f"generator.family must be dcgan, residual or portrait, not {self.family}"
-            ).with_values(expected="dcgan or residual", got=str(self.family))
+            raise ConfigError(f"generator.family must be dcgan, residual or portrait, not {self.family}")
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
         if (self.family is Family.DCGAN) == (self.norm is Norm.NONE):
             raise ConfigError(
                 f"generator.norm={self.norm} cannot be used with the {self.family} family",
                 advice="use none for residual and portrait, and batch or group for dcgan",
-            ).with_values(
-                expected="none for the residual family, batch or group for dcgan",
-                got=f"{self.norm} for {self.family}",
             )
 
 
@@ -140,9 +135,7 @@ class DiscriminatorConfig:
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
         if self.attention and self.family is not Family.RESIDUAL:
-            raise ConfigError(
-                f"attention in the discriminator needs the residual family, not {self.family}"
-            ).with_values(expected="the residual family", got=str(self.family))
+            raise ConfigError(f"attention in the discriminator needs the residual family, not {self.family}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,9 +163,7 @@ class LossConfig:
 
     def __post_init__(self) -> None:
         if self.single_pass and self.kind is not LossKind.RPGAN:
-            raise ConfigError(
-                f"loss.single_pass requires the {LossKind.RPGAN} loss, not {self.kind}"
-            ).with_values(expected=f"the loss {LossKind.RPGAN}", got=str(self.kind))
+            raise ConfigError(f"loss.single_pass requires the {LossKind.RPGAN} loss, not {self.kind}")
 
     @property
     def penalised(self) -> bool:
@@ -196,15 +187,11 @@ class OptimizerConfig:
     def __post_init__(self) -> None:
         for name in ("beta1", "beta2", "beta2_end"):
             if not 0 <= (value := getattr(self, name)) < 1:
-                raise ConfigError(
-                    f"optimizer.{name} must be at least 0 and below 1, not {value}"
-                ).with_values(expected="0 <= x < 1", got=str(value))
+                raise ConfigError(f"optimizer.{name} must be at least 0 and below 1, not {value}")
         rates = dict.fromkeys(("learning_rate", "learning_rate_end"), LEARNING_RATE_MAX)
         for name, most in (*rates.items(), ("generator_share", 1)):
             if not 0 < (value := getattr(self, name)) <= most:
-                raise ConfigError(
-                    f"optimizer.{name} must be above 0 and at most {most}, not {value}"
-                ).with_values(expected=f"0 < x <= {most}", got=str(value))
+                raise ConfigError(f"optimizer.{name} must be above 0 and at most {most}, not {value}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -232,23 +219,16 @@ class PrivacyConfig:
     def __post_init__(self) -> None:
         if not self.active:
             if self.epsilon:
-                raise ConfigError(
-                    "a privacy budget requires privacy.unit to be image or identity"
-                ).with_values(expected="image or identity for a budget", got="none")
+                raise ConfigError("a privacy budget requires privacy.unit to be image or identity")
             return
         for name, least, most in PRIVACY_RANGES:
             value = getattr(self, name)
             if not least < value <= most:
-                raise ConfigError(
-                    f"privacy.{name} must be above {least:g} and at most {most:g}, not {value}"
-                ).with_values(expected=f"{least:g} < x <= {most:g}", got=str(value))
+                raise ConfigError(f"privacy.{name} must be above {least:g} and at most {most:g}, not {value}")
         if not 0 <= self.noise_multiplier <= MAX_NOISE or not 0 <= self.fake_steps <= MAX_FAKE_STEPS:
             raise ConfigError(
                 f"privacy.noise_multiplier must be from 0 to {MAX_NOISE:g} and privacy.fake_steps from 0 to "
                 f"{MAX_FAKE_STEPS}, not {self.noise_multiplier} and {self.fake_steps}"
-            ).with_values(
-                expected=f"0..{MAX_NOISE:g} and 0..{MAX_FAKE_STEPS}",
-                got=f"{self.noise_multiplier} and {self.fake_steps}",
             )
 
     @property
@@ -328,12 +308,12 @@ class TrainingConfig:
         ):
             raise ConfigError(
                 "a perceptual discriminator needs loss.single_pass=true and both penalties at 0"
-            ).with_values(expected="loss.single_pass=true, and both penalties 0", got=str(self.loss))
+            )
         if self.generator.resolution != self.discriminator.resolution:
             raise ConfigError(
                 f"the generator and the discriminator have different resolutions: {self.generator.resolution} and "
                 f"{self.discriminator.resolution}"
-            ).with_values(expected=str(self.generator.resolution), got=str(self.discriminator.resolution))
+            )
 
     def _check_matching(self) -> None:
         if self.grey and not self.adapt:
@@ -346,14 +326,9 @@ class TrainingConfig:
             raise ConfigError(
                 f"matching_side must be from {MIN_MATCHING_SIDE} to {MAX_MATCHING_SIDE}, or 0 without adapt, "
                 f"not {self.matching_side}"
-            ).with_values(
-                expected=f"{MIN_MATCHING_SIDE}..{MAX_MATCHING_SIDE}, or 0 without adapt",
-                got=str(self.matching_side),
             )
         if self.shift:
-            raise ConfigError(f"shift must be 0 when matching_side is set, not {self.shift}").with_values(
-                expected="0", got=str(self.shift)
-            )
+            raise ConfigError(f"shift must be 0 when matching_side is set, not {self.shift}")
         if self.adapt and self.flip:
             raise ConfigError(
                 "adaptation reads each face only once, so it cannot use mirrored images",
@@ -388,20 +363,15 @@ class TrainingConfig:
 
     def _check_start(self) -> None:
         if self.start_sha256 and not re.fullmatch(r"[0-9a-f]{64}", self.start_sha256):
-            raise ConfigError(
-                f"start_sha256 must be empty or 64 hex digits, not {self.start_sha256}"
-            ).with_values(expected="64 hex digits, or nothing", got=self.start_sha256)
+            raise ConfigError(f"start_sha256 must be empty or 64 hex digits, not {self.start_sha256}")
         if self.start_parts and hash_of_parts(self.start_parts) != self.start_sha256:
             raise ConfigError(
                 "start_sha256 does not match the hash of start_parts", advice="let --from set both"
-            ).with_values(expected="hashes that start_sha256 fits", got=self.start_parts)
+            )
         if not 0 <= self.discriminator_lead_images <= self.total_images:
             raise ConfigError(
                 f"discriminator_lead_images must be from 0 to the run's {self.total_images} images, not "
                 f"{self.discriminator_lead_images}"
-            ).with_values(
-                expected=f"0..{self.total_images}, the images of the run",
-                got=str(self.discriminator_lead_images),
             )
 
     @property
@@ -414,9 +384,7 @@ def check_batch(batch: int, total_images: int, *, least: int) -> None:
     """Raise `ConfigError` if a batch size is below `least`, too large, or more than a run's `total_images`."""
     check_range("the batch size", batch, least, MAX_BATCH)
     if total_images < batch:
-        raise ConfigError(
-            f"too few images to train on: {total_images} is less than one batch of {batch}"
-        ).with_values(expected=f"at least one batch of {batch}", got=str(total_images))
+        raise ConfigError(f"too few images to train on: {total_images} is less than one batch of {batch}")
 
 
 def hash_of_parts(parts: str) -> str:
@@ -430,7 +398,7 @@ def hash_of_parts(parts: str) -> str:
     if not re.fullmatch(rf"[0-9a-f]{{64}}( [0-9a-f]{{64}}){{0,{MAX_START_PARTS - 1}}}", parts):
         raise ConfigError(
             f"a run can start from at most {MAX_START_PARTS} generators, each identified by its SHA-256"
-        ).with_values(expected=f"up to {MAX_START_PARTS} hashes of files", got=parts)
+        )
     return hashlib.sha256(bytes.fromhex(parts)).hexdigest()
 
 
@@ -444,11 +412,9 @@ def _check_layers(resolution: int, attention: tuple[int, ...], depth: int) -> No
             raise ConfigError(
                 f"attention needs a resolution of at least {BASE_RESOLUTION} and below {resolution}, not "
                 f"{side}"
-            ).with_values(expected=f"resolutions from {BASE_RESOLUTION} below {resolution}", got=str(side))
+            )
     if not 1 <= depth <= MAX_DEPTH:
-        raise ConfigError(f"depth must be from 1 to {MAX_DEPTH} residual blocks, not {depth}").with_values(
-            expected=f"1..{MAX_DEPTH}", got=str(depth)
-        )
+        raise ConfigError(f"depth must be from 1 to {MAX_DEPTH} residual blocks, not {depth}")
 
 
 def _check_resolution(resolution: int, doublings: int) -> None:
@@ -457,8 +423,6 @@ def _check_resolution(resolution: int, doublings: int) -> None:
         raise ConfigError(
             f"the widths give a resolution of {BASE_RESOLUTION << doublings}, not {resolution}",
             advice="specify one width for each doubling of the resolution",
-        ).with_values(
-            expected=f"widths that take {BASE_RESOLUTION} to {resolution}", got=f"{doublings} widths"
         )
 
 

@@ -132,7 +132,7 @@ def weights_path() -> Path:
         raise MissingPackageError(
             f"the face embedding is not installed: found neither {kept} nor the `face-recognition-models` package",
             advice=install_advice("face"),
-        ).with_values(expected=f"{kept}, or the package face-recognition-models")
+        )
     return Path(spec.submodule_search_locations[0]) / FILE
 
 
@@ -162,7 +162,7 @@ class _Weights:
         if digest != SHA256:
             raise CheckpointError(
                 f"{path} is not dlib's face embedding: its SHA-256 is {digest}, not {SHA256}"
-            ).with_values(expected=SHA256, got=digest)
+            )
 
     def matrix(self, rows: int, columns: int = 1) -> Tensor:
         """Read the next matrix of this shape from dlib's weights file.

@@ -16,7 +16,7 @@ def parse_fields(kind: type, text: str) -> dict[str, Any]:
     try:
         loaded: object = parse_json(text)
     except (ValueError, RecursionError) as error:
-        raise ConfigError(f"the configuration is not JSON: {error}").with_values(got=str(error)) from error
+        raise ConfigError(f"the configuration is not JSON: {error}") from error
     return read_fields(kind, loaded)
 
 
@@ -27,17 +27,13 @@ def read_fields(kind: type, loaded: object) -> dict[str, Any]:
         ConfigError: a field is unknown, missing, or of another type.
     """
     if not isinstance(loaded, Mapping):
-        raise ConfigError(f"{kind.__name__} must be an object, not {type(loaded).__name__}").with_values(
-            got=type(loaded).__name__
-        )
+        raise ConfigError(f"{kind.__name__} must be an object, not {type(loaded).__name__}")
     hints = get_type_hints(kind)
     optional = {item.name for item in dataclasses.fields(kind) if item.default is not dataclasses.MISSING}
     unknown = sorted(set(loaded) - set(hints))
     missing = sorted(set(hints) - set(loaded) - optional)
     if unknown or missing:
-        raise ConfigError(
-            f"wrong fields in {kind.__name__}: unknown {unknown!s:.300}, missing {missing}"
-        ).with_values(expected=", ".join(sorted(hints)), got=f"unknown {unknown}, missing {missing}")
+        raise ConfigError(f"wrong fields in {kind.__name__}: unknown {unknown!s:.300}, missing {missing}")
     return {name: _value(name, hints[name], loaded[name]) for name in hints if name in loaded}
 
 
@@ -48,25 +44,17 @@ def _value(name: str, hint: object, value: object) -> object:
         try:
             return hint(str(value))
         except ValueError as error:
-            raise ConfigError(f"{name} must be one of {', '.join(hint)}, not {value!r:.80}").with_values(
-                expected=", ".join(hint), got=repr(value)
-            ) from error
+            raise ConfigError(f"{name} must be one of {', '.join(hint)}, not {value!r:.80}") from error
     if hint in (bool, int, str):
         if type(value) is not hint:
-            raise ConfigError(f"{name} must be of type {hint.__name__}, not {value!r:.80}").with_values(
-                expected=hint.__name__, got=repr(value)
-            )
+            raise ConfigError(f"{name} must be of type {hint.__name__}, not {value!r:.80}")
         return value
     if hint is float:
         if isinstance(value, bool) or not isinstance(value, int | float):
-            raise ConfigError(f"{name} must be a number, not {value!r:.80}").with_values(
-                expected="a number", got=repr(value)
-            )
+            raise ConfigError(f"{name} must be a number, not {value!r:.80}")
         return float(value)
     if not isinstance(value, list) or not all(type(item) is int for item in value):
-        raise ConfigError(f"{name} must be a list of integers, not {value!r:.80}").with_values(
-            expected="a list of integers", got=repr(value)
-        )
+        raise ConfigError(f"{name} must be a list of integers, not {value!r:.80}")
     return tuple(value)
 
 
@@ -74,17 +62,13 @@ def assign_field(fields: dict[str, Any], assignment: str) -> None:
     """Apply an assignment such as `loss.penalty_start=0.1` to nested `fields`, or raise `ConfigError`."""
     path, separator, text = assignment.partition("=")
     if not separator:
-        raise ConfigError(
-            f"{assignment} is not an assignment", advice="use the form FIELD=VALUE"
-        ).with_values(expected="FIELD=VALUE", got=assignment)
+        raise ConfigError(f"{assignment} is not an assignment", advice="use the form FIELD=VALUE")
     *parts, last = path.strip().split(".")
     target: Any = fields
     for part in parts:
         target = target.get(part) if isinstance(target, dict) else None
     if not isinstance(target, dict) or last not in target or isinstance(target[last], dict):
-        raise ConfigError(
-            f"no such field: {path}", advice=f"choose one of {', '.join(flat_fields(fields))}"
-        ).with_values(expected=", ".join(flat_fields(fields)), got=path)
+        raise ConfigError(f"no such field: {path}", advice=f"choose one of {', '.join(flat_fields(fields))}")
     target[last] = _read_value(text)
 
 

@@ -18,9 +18,7 @@ LEAST_DISTINCT_BYTES = 20
 def parse_seed(text: str) -> bytes:
     """Convert text to a 32-byte seed. 64 hex digits are decoded, and any other text, such as a number, is hashed."""
     if not text:
-        raise ConfigError("the seed is empty", advice="pass 64 hex digits or any text").with_values(
-            expected="64 hex digits or any text", got="nothing"
-        )
+        raise ConfigError("the seed is empty", advice="pass 64 hex digits or any text")
     if len(text) == 2 * SEED_BYTES:
         try:
             return bytes.fromhex(text)

@@ -291,7 +291,5 @@ def slow_start_notice(config: TrainingConfig) -> str:
 def find_preset(name: str) -> TrainingConfig:
     """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
-        raise ConfigError(
-            f"unknown preset {name}", advice=f"choose one of {', '.join(sorted(PRESETS))}"
-        ).with_values(expected=", ".join(sorted(PRESETS)), got=name)
+        raise ConfigError(f"unknown preset {name}", advice=f"choose one of {', '.join(sorted(PRESETS))}")
     return PRESETS[name]

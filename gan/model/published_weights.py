@@ -45,7 +45,7 @@ class PublishedWeights:
                 f"{path} does not match {FILE} from {self.repository}: its SHA-256 is {digest}, not "
                 f"{self.sha256}",
                 advice=self.by_hand,
-            ).with_values(expected=self.sha256, got=digest)
+            )
         return load_file(path)
 
     def download(self) -> Path:
@@ -61,10 +61,10 @@ class PublishedWeights:
             raise MissingPackageError(
                 f"cannot download {self.network} without the `huggingface-hub` package ({error})",
                 advice=Step(self.by_hand, ", or ", install_advice("pretrained")),
-            ).with_values(expected="the package huggingface-hub", got=str(error)) from error
+            ) from error
         except (
             Exception
         ) as error:  # errors pass through from its HTTP library, which changes between releases
             raise CheckpointError(
                 f"cannot download {self.network}: {error!s:.300}", advice=self.by_hand
-            ).with_values(got=str(error)) from error
+            ) from error

@@ -139,7 +139,7 @@ def evaluate_attack(
         if people < MIN_PEOPLE:
             raise PrivacyError(
                 f"too few {role} for a membership attack: found {people}, but {MIN_PEOPLE} people are needed"
-            ).with_values(expected=f"at least {MIN_PEOPLE} people", got=str(people))
+            )
     ranks = _Ranks.of(members.scores, non_members.scores)
     auc, true_rates = ranks.measure(np.ones(len(members.scores)), np.ones(len(non_members.scores)))
     draw = np.random.default_rng(seed)

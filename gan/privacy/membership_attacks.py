@@ -78,9 +78,6 @@ def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Attack
         raise PrivacyError(
             f"too few held-out people to calibrate an attack: {people[0]} references and {people[1]} others; "
             f"at least {MIN_PEOPLE} of each are needed"
-        ).with_values(
-            expected=f"at least {MIN_PEOPLE} to calibrate and {MIN_PEOPLE} others",
-            got=f"{people[0]} and {people[1]}",
         )
     return AttackCalibration(references=references, non_members=choose_people(others, images=images))
 

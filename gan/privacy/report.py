@@ -215,7 +215,7 @@ def data_of_run(folder: Path) -> dict[str, str]:
     raise PrivacyError(
         f"{folder} does not record what its generator was trained on: it has neither {DATASET_FILE} nor a "
         f"dataset record in {STAGE_FILE}"
-    ).with_values(expected=f"{DATASET_FILE} or a dataset record in {STAGE_FILE}", got=str(folder))
+    )
 
 
 def report_on(
@@ -356,7 +356,7 @@ def _check_data(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
         raise PrivacyError(
             f"{faces.source} is not the data this generator was trained on: its digest is {faces.digest}, "
             f"not {about['digest']}"
-        ).with_values(expected=about["digest"], got=faces.digest)
+        )
 
 
 def _calibration(

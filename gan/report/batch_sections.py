@@ -68,7 +68,7 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[SubmittedPart, ...]:
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
             f"the receipt is damaged ({error!r})", advice="use the output of submit --json"
-        ).with_values(expected="what submit --json printed", got=repr(error)) from error
+        ) from error
 
 
 def registered_sheet(folder: Path, parts: Sequence[SubmittedPart]) -> bytes | None:

@@ -279,9 +279,7 @@ def _check_folders(sources: Sources) -> None:
     )
     for name, folder, file in wanted:
         if folder is not None and not (folder / file).is_file():
-            raise ReportError(f"{folder} is not a valid {name} folder: it has no {file}").with_values(
-                expected=f"a folder with {file}", got=str(folder)
-            )
+            raise ReportError(f"{folder} is not a valid {name} folder: it has no {file}")
 
 
 def _stages(
@@ -337,8 +335,6 @@ def _receipt(
         raise ReportError(
             f"{receipt} is not a receipt ({error!r})",
             advice="use the output of submit --json or produce --json for one batch",
-        ).with_values(
-            expected="what submit --json or produce --json printed of one batch", got=repr(error)
         ) from error
 
 

@@ -33,14 +33,10 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
         share = own.get("heldout_share", known.holdout_share)
         known = replace(known, digest=own.get("digest"), holdout_share=share)
     if known.digest not in {None, faces.digest}:
-        raise ReportError(f"the run {run} was not trained on {faces.source}").with_values(
-            expected=known.digest, got=faces.digest
-        )
+        raise ReportError(f"the run {run} was not trained on {faces.source}")
     share = known.share_to_hold_out(faces, None, default=DEFAULT_HOLDOUT_SHARE)
     _, held_out = split_by_identity(faces, holdout_share=share)
     if not len(held_out):
-        raise ReportError(
-            f"the run {run} has no held-out people (its hold-out share is {share})"
-        ).with_values(expected="a hold-out share with people in it", got=str(share))
+        raise ReportError(f"the run {run} has no held-out people (its hold-out share is {share})")
     _, first = np.unique(np.asarray(held_out.identities), return_index=True)
     return held_out.images[np.sort(first)]

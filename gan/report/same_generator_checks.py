@@ -59,15 +59,11 @@ def check_evaluation(
     """
     trained = _trained_generator(stages)
     if trained is not None and trained != generator:
-        raise ReportError(
-            f"{folder / STAGE_FILE} belongs to a different generator from the run's"
-        ).with_values(expected=generator, got=trained)
+        raise ReportError(f"{folder / STAGE_FILE} belongs to a different generator from the run's")
     if document is None:
         return
     if document.get("generator_sha256") != generator:
-        raise ReportError(
-            f"{folder / REPORT_FILE} belongs to a different generator from the run's"
-        ).with_values(expected=generator, got=str(document.get("generator_sha256") or "none"))
+        raise ReportError(f"{folder / REPORT_FILE} belongs to a different generator from the run's")
     verdicts = document.get("discriminator")
     if isinstance(verdicts, dict) and not all(
         isinstance(verdicts.get(name), dict) for name in MEASURED_VERDICTS
@@ -82,9 +78,7 @@ def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) 
     """Raise `ReportError` unless the batch was made by the generator with this hash."""
     trained = _trained_generator(stages)
     if trained != generator:
-        raise ReportError(f"{folder} was made by a different generator from the run's").with_values(
-            expected=generator, got=trained or "none"
-        )
+        raise ReportError(f"{folder} was made by a different generator from the run's")
 
 
 def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
@@ -101,9 +95,6 @@ def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> N
     if ends[-1] != len(records) or group_id(roots).hex() != named:
         raise ReportError(
             f"{receipt} is the receipt for a different batch (group {named}, {ends[-1]} images)"
-        ).with_values(
-            expected=f"the group of {len(records)} images that is in the folder",
-            got=f"group {named} of {ends[-1]} images",
         )
 
 

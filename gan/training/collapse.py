@@ -112,8 +112,5 @@ class CollapseWatch:
                 f"the generator collapsed after {images_seen} images: its faces have only {share:.2%} of the "
                 f"variety of real faces, and variety has been too low for {self._collapsed} checkpoints in a row",
                 advice="start a new run from an earlier checkpoint, with a lower learning rate or a higher penalty",
-            ).with_values(
-                expected=f"at least {COLLAPSED_SHARE:.0%} of the variety of real faces",
-                got=f"{share:.2%} at {self._collapsed} checkpoints in a row",
             )
         return share

@@ -53,7 +53,7 @@ class ProcessGroup:
             raise ConfigError(
                 f"a batch of {batch} cannot be divided evenly among the processes",
                 advice=f"use a multiple of {self.size}",
-            ).with_values(expected=f"a multiple of {self.size}", got=str(batch))
+            )
         part = batch // self.size
         return slice(self.rank * part, (self.rank + 1) * part)
 
@@ -128,8 +128,6 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
         raise ConfigError(
             f"the environment for multi-process training is incomplete ({error})",
             advice=f"use torchrun, which sets {', '.join(LAUNCHED)}",
-        ).with_values(
-            expected=f"{', '.join(LAUNCHED)} in the environment, as torchrun sets them", got=str(error)
         ) from error
     if size == 1:
         yield ALONE

@@ -87,7 +87,7 @@ class MatchingTrainer(Trainer):
         if len(images) < IMAGES_PER_AXIS:
             raise DatasetError(
                 f"too few faces for moment matching: found {len(images)}, but {IMAGES_PER_AXIS} are needed"
-            ).with_values(expected=f"at least {IMAGES_PER_AXIS}", got=str(len(images)))
+            )
         self._teachers = self._open_teachers()
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
 

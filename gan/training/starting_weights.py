@@ -114,20 +114,20 @@ class StartingWeights:
             raise ConfigError(
                 f"start_sha256 is {config.start_sha256 or 'empty'}, but the hash of the starting weights is "
                 f"{self.sha256}"
-            ).with_values(expected=self.sha256, got=config.start_sha256 or "none")
+            )
         if config.generator != self.generator.config.generator:
             raise ConfigError(
                 "cannot start from this generator: its architecture differs from the run's "
                 f"({differences(self.generator.config.generator, config.generator)})",
                 advice="use the preset that the generator was trained with",
-            ).with_values(expected=str(config.generator), got=str(self.generator.config.generator))
+            )
         if self.state is not None and config.discriminator != self.generator.config.discriminator:
             raise ConfigError(
                 "cannot start from this discriminator: its architecture differs from the run's "
                 f"({differences(self.generator.config.discriminator, config.discriminator)})",
                 advice="start from that run's generator.safetensors instead, which trains the discriminator "
                 "from scratch",
-            ).with_values(expected=str(config.discriminator), got=str(self.generator.config.discriminator))
+            )
 
 
 def _check_overlap(generator: LoadedGenerator, faces: FaceSet) -> Iterator[str]:
@@ -223,7 +223,7 @@ def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:
         if other.config.generator != first.config.generator:
             raise ConfigError(
                 f"cannot average {first.path} and {other.path}: the generators have different architectures"
-            ).with_values(expected=str(first.config.generator), got=str(other.config.generator))
+            )
     weights = [generator.module.state_dict() for generator in generators]
     mean = {name: torch.stack([part[name].float() for part in weights]).mean(dim=0) for name in weights[0]}
     first.module.load_state_dict(mean)

@@ -66,7 +66,7 @@ class Trainer:
         if len(images) < config.batch:
             raise DatasetError(
                 f"the data set ({len(images)} images) is smaller than a batch of {config.batch}"
-            ).with_values(expected=str(config.batch), got=str(len(images)))
+            )
         self.config = config
         self.device = device
         self.group = group
@@ -104,9 +104,6 @@ class Trainer:
                 f"cannot compile the loss of {self.config.preset}: its R1 and R2 penalties need second "
                 "derivatives",
                 advice="omit --compile",
-            ).with_values(
-                expected="a loss without penalties: torch.compile does not differentiate twice",
-                got=f"{self.config.preset} with R1 and R2",
             )
         return torch.compile(self.generator), torch.compile(self.discriminator)
 
@@ -122,7 +119,7 @@ class Trainer:
                 raise ConfigError(
                     "start_sha256 is set, but there are no weights to start from",
                     advice="use --from, which sets it",
-                ).with_values(expected="--from, which sets it", got="none")
+                )
             return
         start.check(self.config)
         averaged = start.generator.module.state_dict()
@@ -286,7 +283,7 @@ class Trainer:
                 f"training diverged at image {self.images_seen}: {', '.join(broken)}, "
                 f"but losses must be finite and at most {MOMENT_MAX:g}",
                 advice="start a new run with a lower learning rate",
-            ).with_values(expected=f"finite losses up to {MOMENT_MAX:g}", got=", ".join(broken))
+            )
         for total in self._sums.values():
             total.zero_()
         self._counted = self._penalties = 0
@@ -312,8 +309,6 @@ class Trainer:
                 "the training state was saved with a different configuration "
                 f"({differences(before, self.config)})",
                 advice="use a new run folder, or remove the options that changed",
-            ).with_values(
-                expected="the options that it was started with", got=differences(before, self.config)
             )
         self.generator.load_state_dict(state_tensors(state, "generator"))
         self.discriminator.load_state_dict(state_tensors(state, "discriminator"))

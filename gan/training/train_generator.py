@@ -342,7 +342,7 @@ class TrainingRun:
             raise ConfigError(
                 f"the run was started on different data: it had {expected}, but now has {got}",
                 advice=f"{fault}; start a new run" if fault else "",
-            ).with_values(expected=expected, got=got)
+            )
 
     def _private_data(self) -> str:
         """Commit to who is in each training image, which the data set's digest does not cover."""

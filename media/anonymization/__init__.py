@@ -36,10 +36,10 @@ __all__ = (
 
 _MODULES: Final = {
     "ALIGNED": ".faces.detection",
-    "ConfigError": ".errors",
+    "ConfigError": "..system.errors",
     "FacePainter": "painter",
     "ImageRejected": ".pixels.limits",
-    "MissingPackageError": ".errors",
+    "MissingPackageError": "..system.errors",
     "TargetExistsError": ".errors",
     "anonymize_files": "anonymize_folder",
     "anonymize_image": "anonymize_one_image",

@@ -299,9 +299,6 @@ class AnonymizationRecord:
             raise error(
                 f"{what} is damaged or was written by a newer version of facechain ({type(problem).__name__}: {problem})",
                 advice="anonymise the photographs again, into a new folder",
-            ).with_values(
-                expected=f"the record that facechain anonymize writes ({FORMAT})",
-                got=f"{type(problem).__name__}: {problem}",
             ) from problem
         return cls(
             method=method,

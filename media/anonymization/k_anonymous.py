@@ -155,9 +155,6 @@ def _check_arguments(images: Array, people: Sequence[str], k: int) -> None:
     if images.dtype != np.uint8 or images.shape != (len(people), SIDE, SIDE, 3):
         raise ConfigError(
             f"the images must be uint8 {(len(people), SIDE, SIDE, 3)}, one for each name, not {images.dtype} {images.shape}"
-        ).with_values(
-            expected=f"uint8 {(len(people), SIDE, SIDE, 3)}, one for each name",
-            got=f"{images.dtype} {images.shape}",
         )
     if unknown := sum(not name for name in people):
         raise ConfigError(
@@ -167,6 +164,4 @@ def _check_arguments(images: Array, people: Sequence[str], k: int) -> None:
     if not 2 <= k <= len(set(people)):
         raise ConfigError(
             f"k must be at least 2, and at most the number of people ({len(set(people)):,}), not {k}"
-        ).with_values(
-            expected=f"at least 2, and at most the number of people ({len(set(people)):,})", got=str(k)
         )

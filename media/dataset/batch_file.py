@@ -55,18 +55,12 @@ def parse_batch_file(
     try:
         content = parse_json(data)
     except (ValueError, RecursionError) as cause:
-        raise error(f"{name} is not valid JSON: {cause}").with_values(
-            expected="JSON", got=str(cause)
-        ) from cause
+        raise error(f"{name} is not valid JSON: {cause}") from cause
     found = content.get("format") if isinstance(content, dict) else None
     if format_name is not None and found != format_name:
-        raise error(f"{name} has the format {found!s:.80} instead of {format_name}").with_values(
-            expected=f"format {format_name}", got=f"{found!s:.80}"
-        )
+        raise error(f"{name} has the format {found!s:.80} instead of {format_name}")
     if not isinstance(content, dict):
-        raise error(f"{name} is not a JSON object").with_values(
-            expected="a JSON object", got=type(content).__name__
-        )
+        raise error(f"{name} is not a JSON object")
     return BatchFile(content)
 
 

@@ -187,11 +187,7 @@ def split_images(
             (images if is_image(source, name) else others).append(name)
     others.sort()
     if not images:
-        raise error(
-            f"{path} contains no images" + (f", only {join_names(others)}" if others else "")
-        ).with_values(
-            expected="at least one image", got=f"none, only {join_names(others)}" if others else "none"
-        )
+        raise error(f"{path} contains no images" + (f", only {join_names(others)}" if others else ""))
     return tuple(images), tuple(others)
 
 
@@ -215,9 +211,7 @@ def join_names(names: Sequence[str]) -> str:
 
 def _read_file(path: Path, error: type[FileRejected]) -> bytes:
     if path.exists() and not path.is_file():  # a pipe or a device might never end
-        raise error(f"{path} is a pipe or device, not a regular file").with_values(
-            expected="a plain file", got="a special one"
-        )
+        raise error(f"{path} is a pipe or device, not a regular file")
     return read_path(str(path), MAX_FILE_BYTES, error)
 
 

@@ -308,7 +308,7 @@ class _ArchiveOpener:
         if names and depth == MAX_NESTING:
             raise self.error(
                 f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
-            ).with_values(expected=f"at most {MAX_NESTING} archives in each other", got="more")
+            )
         if not isinstance(source, FolderSource):
             try:
                 self.budget.reserve(map(source.size_of, names))
@@ -432,7 +432,7 @@ class _ArchiveOpener:
         if size_bytes > MAX_NESTED_BYTES:
             raise self.error(
                 f"{what} is a nested archive of more than {MAX_NESTED_BYTES:,} bytes", advice=ADVICE
-            ).with_values(expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
+            )
 
     def _read_copy(self, start: int, position: int, size: int) -> bytes:
         """Read from the unpacked nested archive that begins at `start` in the temporary file. This is thread-safe."""
@@ -442,9 +442,7 @@ class _ArchiveOpener:
 
     def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:
         advice = ADVICE if cause.code == "archive-bomb" else None
-        return self.error(f"{what}: {cause.message}", advice=advice).with_values(
-            expected=cause.expected, got=cause.got
-        )
+        return self.error(f"{what}: {cause.message}", advice=advice)
 
 
 def _is_really_an_image(source: Source, name: str) -> bool:

@@ -22,7 +22,6 @@ from facechain.media.formats.identification import (
     PNG,
     TIFF,
     WEBP,
-    describe_bytes,
     describe_non_image,
     format_of,
 )
@@ -134,9 +133,6 @@ def read_store(data: bytes, context: Any) -> C2paStore | None:
         raise MarkError(
             f"the file is {describe_non_image(data) if result is None else result.name}, "
             f"but manifests can only be read from {', '.join(item.name for item in READABLE)}"
-        ).with_values(
-            expected=f"one of {', '.join(item.name for item in READABLE)}",
-            got=describe_bytes(data) if result is None else result.name,
         )
     return _read(result.media_type, data, context)
 
@@ -163,6 +159,4 @@ def _read(media_type: str, data: bytes, context: Any) -> C2paStore | None:
     except c2pa.C2paError as error:
         if str(error).startswith(_REMOTE):
             return C2paStore(content={}, elsewhere=str(error).rpartition(" ")[2])
-        raise MarkError(f"the image's manifest is damaged: {str(error)[:GOT_CHARACTERS_MAX]}").with_values(
-            got=str(error)
-        ) from error
+        raise MarkError(f"the image's manifest is damaged: {str(error)[:GOT_CHARACTERS_MAX]}") from error

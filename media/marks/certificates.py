@@ -159,24 +159,22 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
         chain = tuple(x509.load_pem_x509_certificates(pem))
         missing = [rule for rule in _RULES if not rule.passes(chain[0])]
     except ValueError as error:
-        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})").with_values(
-            expected="certificates in PEM, the signer's own first", got=str(error)
-        ) from error
+        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
     if len(missing) == 1 and _has_expired(chain[0]):
         raise CertificateExpiredError(
             f"{source}: {_validity(chain[0])}, so it does not have {missing[0].text}", advice=RENEW_ADVICE
-        ).with_values(expected=missing[0].expected, got="one without")
+        )
     if len(missing) == 1 and (start := chain[0].not_valid_before_utc) > (now := dt.datetime.now(dt.UTC)):
         raise CertificateNotYetValidError(
             f"{source}: the certificate of {name_of(chain[0])} is not valid until {time_text(start)}, but this "
             f"machine's clock shows {time_text(now)}",
             advice="correct the clock if it is wrong, or wait until the certificate becomes valid",
-        ).with_values(expected=missing[0].expected, got="one without")
+        )
     if missing:
         raise CertificateError(
             f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it does not have {' and '.join(rule.text for rule in missing)}",
             advice="ask the issuer for a certificate that can sign C2PA claims",
-        ).with_values(expected=", ".join(rule.expected for rule in missing), got="one without")
+        )
     _check_order(chain, source)
     return Certificates(chain=chain, algorithm=algorithm_of(chain[0]) or "")
 
@@ -190,9 +188,7 @@ def read_roots(pem: bytes, source: str) -> bytes:
     try:
         found = x509.load_pem_x509_certificates(pem)
     except ValueError as error:
-        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})").with_values(
-            expected="certificates in PEM", got=str(error)
-        ) from error
+        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
     return pem_of(*found)
 
 
@@ -210,9 +206,7 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
             advice="use --sign-command with a program that can decrypt it",
         ) from None
     except ValueError as error:
-        raise CertificateError(f"{source} has no valid private key in PEM format ({error})").with_values(
-            expected="a private key in PEM", got=str(error)
-        ) from error
+        raise CertificateError(f"{source} has no valid private key in PEM format ({error})") from error
     if key.public_key() != certificates.own.public_key():
         raise CertificateError(f"{source} is not the private key for {certificates.name}'s certificate")
     return private_pem_of(key)
@@ -376,6 +370,4 @@ def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:
             raise CertificateError(
                 f"{source}: {name_of(above)} follows {name_of(below)} in the chain, but is not its issuer",
                 advice="put the signer's certificate first, then each issuer in turn",
-            ).with_values(
-                expected=f"the issuer of {name_of(below)} after its certificate", got=name_of(above)
             )

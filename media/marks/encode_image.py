@@ -44,18 +44,14 @@ class Encoding:
         """Parse a format name such as "png" and a quality. Raise MarkError if either is not supported."""
         image_format = FORMATS.get(name.lower())
         if image_format is None:
-            raise MarkError(
-                f"the format {name!a} is not supported", advice="choose png, jpeg or webp"
-            ).with_values(expected="png, jpeg or webp", got=ascii(name))
+            raise MarkError(f"the format {name!a} is not supported", advice="choose png, jpeg or webp")
         if quality is not None and image_format is PNG:
             raise MarkError(
                 "PNG is lossless, so it has no quality setting",
                 advice="omit the quality, or choose jpeg or webp",
             )
         if quality is not None and quality not in QUALITIES:
-            raise MarkError(
-                f"the quality {quality} is out of range", advice="choose a value from 1 to 100"
-            ).with_values(expected="1 to 100", got=str(quality))
+            raise MarkError(f"the quality {quality} is out of range", advice="choose a value from 1 to 100")
         return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
 
     def encode(self, image: Image.Image) -> bytes:
@@ -70,9 +66,7 @@ class Encoding:
         try:
             return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
         except (OSError, ValueError) as error:  # such as a side that is too long for the format
-            raise MarkError(f"cannot write the image as {self.format.name}: {error}").with_values(
-                got=str(error)
-            ) from error
+            raise MarkError(f"cannot write the image as {self.format.name}: {error}") from error
 
 
 def plain_image(given: object) -> Image.Image:
@@ -94,7 +88,7 @@ def plain_image(given: object) -> Image.Image:
     try:
         plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
     except (OSError, ValueError) as error:  # Pillow decodes an opened file lazily, so it can fail here
-        raise MarkError(f"cannot convert the image to RGB: {error}").with_values(got=str(error)) from error
+        raise MarkError(f"cannot convert the image to RGB: {error}") from error
     if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
         plain = plain.convert("RGB")
     plain.info = {

@@ -73,7 +73,7 @@ class Signer:
         try:
             builder.sign(native, media_type, io.BytesIO(data), draft)
         except c2pa.C2paError as error:
-            raise SigningError(f"cannot sign the manifest: {error}").with_values(got=str(error)) from error
+            raise SigningError(f"cannot sign the manifest: {error}") from error
         if self._authority is not None:
             return self._authority.with_valid_stamp(partial(self._stamped, draft.getvalue(), sign))
         signed = finish_manifest(draft.getvalue(), sign, None)
@@ -195,9 +195,6 @@ class CommandKey:
             raise CertificateError(
                 f"the signing command {self.command[0]} wrote {len(output)} bytes that are not a signature "
                 f"made with the key of {self._certificates.name}'s certificate"
-            ).with_values(
-                expected=f"a signature by the key of {self._certificates.name}'s certificate",
-                got=f"{len(output)} bytes that are not such a signature",
             )
         return signature
 

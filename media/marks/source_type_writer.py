@@ -122,12 +122,12 @@ def _check_declared(place: str, origin: Origin, term: str, declared: SourceType 
         raise MarkError(
             f"its {place} says that it was taken with a camera ({term[:60]})",
             advice=Step("if the photograph was edited with a generator, add ", AS_COMPOSITE),
-        ).with_values(expected="a synthetic image", got=term)
+        )
     if origin is Origin.OTHER and declared is None:
         raise MarkError(
             f"its {place} says that it was made in a different way ({term[:60]})",
             advice=Step("if that is wrong or incomplete, add ", AS_GENERATED, " or ", AS_COMPOSITE),
-        ).with_values(expected="a synthetic image", got=term)
+        )
 
 
 def _without_others(packet: bytes, term: str) -> bytes:

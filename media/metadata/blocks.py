@@ -153,9 +153,7 @@ def jpeg_packet(packet: bytes) -> bytes:
     if len(packet) > JPEG_XMP_BYTES_MAX:
         packet = without_padding(packet)
     if len(packet) > JPEG_XMP_BYTES_MAX:
-        raise PacketTooLarge(f"a JPEG has no room for an XMP packet of {len(packet):,} bytes").with_values(
-            expected=f"at most {JPEG_XMP_BYTES_MAX} bytes", got=str(len(packet))
-        )
+        raise PacketTooLarge(f"a JPEG has no room for an XMP packet of {len(packet):,} bytes")
     return chunks.jpeg_segment(chunks.APP1, JPEG_XMP + packet)
 
 

@@ -34,12 +34,10 @@ def image_of(given: object) -> Image.Image:
             raise MarkError(
                 f"the array's values are out of range ({low:g} to {high:g})",
                 advice="scale them to the range 0 to 1",
-            ).with_values(expected="0 to 1", got=f"{low:g} to {high:g}")
+            )
         samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
     if samples.dtype != np.uint8:
-        raise MarkError(
-            f"the array's type {samples.dtype} is not supported", advice="use uint8 or floats"
-        ).with_values(expected="uint8 or floats", got=str(samples.dtype))
+        raise MarkError(f"the array's type {samples.dtype} is not supported", advice="use uint8 or floats")
     return Image.fromarray(np.ascontiguousarray(samples))
 
 
@@ -48,8 +46,6 @@ def _to_numpy(given: Any) -> NDArray[Any]:
         raise MarkError(
             f"a value of type {type(given).__name__} cannot be marked",
             advice="pass a PIL image, an array or the bytes of an image file",
-        ).with_values(
-            expected="a PIL image, an array or the bytes of an image file", got=type(given).__name__
         )
     try:
         if hasattr(given, "detach"):  # PyTorch
@@ -57,7 +53,7 @@ def _to_numpy(given: Any) -> NDArray[Any]:
             given = given.float() if given.is_floating_point() else given
         samples = np.asarray(given)
     except (TypeError, RuntimeError) as error:
-        raise MarkError(f"cannot read the array: {error}").with_values(got=str(error)) from error
+        raise MarkError(f"cannot read the array: {error}") from error
     return samples.astype(np.float32) if samples.dtype.name == "bfloat16" else samples
 
 
@@ -75,7 +71,7 @@ def _channels_last(samples: NDArray[Any]) -> NDArray[Any]:
         raise MarkError(
             f"the array is not a single image: its shape is {shape}, not (height, width, channels) or "
             "(channels, height, width)"
-        ).with_values(expected="the shape (height, width, channels)", got=str(shape))
+        )
     return samples
 
 
@@ -83,4 +79,4 @@ def _check_single(count: int) -> None:
     if count != 1:
         raise MarkError(
             f"the input is a batch of {count} images, not a single image", advice="mark each image separately"
-        ).with_values(expected="the shape (height, width, channels)", got=f"a batch of {count}")
+        )

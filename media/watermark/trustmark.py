@@ -59,7 +59,7 @@ class TrustMarks:
             raise WatermarkSizeError(
                 f"the image cannot carry a TrustMark: it is {width} x {height}, "
                 f"but needs at least {LEAST_SIDE} pixels a side"
-            ).with_values(expected=f"at least {LEAST_SIDE} pixels a side", got=f"{width} x {height}")
+            )
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
         """Return the image with the 8-byte `code` embedded as a TrustMark."""
@@ -104,9 +104,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
     except MarkError:
         raise
     except Exception as error:  # the package can raise anything
-        raise MarkError(
-            f"cannot load Adobe's trustmark package: {type(error).__name__}: {error}"
-        ).with_values(got=f"{type(error).__name__}: {error}") from error
+        raise MarkError(f"cannot load Adobe's trustmark package: {type(error).__name__}: {error}") from error
 
 
 def _load(folder: Path) -> Any:
@@ -150,4 +148,4 @@ def _models_error(folder: Path, content: str) -> MarkError:
         f"{folder} has {content}",
         advice="specify another folder with --trustmark-models, or let Adobe's package download them into its own folder: "
         f'{quote_program(sys.executable)} -c "{fetch}"',
-    ).with_values(expected=f"{', '.join(MODELS)} in {folder}", got=content)
+    )

@@ -158,7 +158,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
             f"{path} lists public key {info.public.hex()}, but contains the private key of "
             f"{key.public.hex()}",
             advice=damaged_key(path),
-        ).with_values(expected=f"the private key of {info.public.hex()}", got=f"that of {key.public.hex()}")
+        )
     return key
 
 
@@ -305,7 +305,7 @@ def _kind(path: Path, text: str) -> KeyKind | None:
         raise KeyFileInvalid(
             f"{path} says Facechain-Key: {line[1][:SHOWN_CHARACTERS]!r}, but the kind must be {' or '.join(known)}",
             advice=_if_damaged(path),
-        ).with_values(expected=f"Facechain-Key: {' or '.join(known)}", got=line[1][:SHOWN_CHARACTERS])
+        )
     return KeyKind(line[1].strip())
 
 

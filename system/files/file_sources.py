@@ -168,7 +168,7 @@ class FolderSource:
                     elif not entry.is_file():
                         self.refused[name] = self._error(
                             f"{self.describe(name)} is a pipe or device, not a regular file"
-                        ).with_values(expected="a plain file", got="a special one")
+                        )
                     count += 1
                     check_count(self._root, count, self._error)
                     yield name
@@ -181,9 +181,7 @@ class FolderSource:
 
     def _refuse_link(self, name: str) -> FileRejected:
         if self._follow_links:
-            return self._error(
-                f"{self.describe(name)} is a symbolic link that does not point to a file"
-            ).with_values(expected="a plain file", got="a broken symbolic link")
+            return self._error(f"{self.describe(name)} is a symbolic link that does not point to a file")
         return link_error(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
@@ -197,7 +195,7 @@ class FolderSource:
         except OSError as error:
             raise self._error(
                 f"cannot read the folder {folder}: {error.strerror}", advice="check its owner and permissions"
-            ).with_values(expected="a folder that can be read", got=str(error.strerror)) from error
+            ) from error
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         if name in self.refused:
@@ -266,9 +264,7 @@ class ZipSource:
         junk_files: set[str] = set()
         for name, member in list_members(archive):
             if not (name or lenient):
-                raise self._error(
-                    f"{path} has a member without a name", advice="pack the archive again"
-                ).with_values(expected="members with names", got="one without")
+                raise self._error(f"{path} has a member without a name", advice="pack the archive again")
             if not with_hidden and (prefix := system_prefix_of(name.rstrip("/"), skip_folders)):
                 junk_files.add(prefix)
                 self.junk_count += not name.endswith("/")
@@ -299,9 +295,7 @@ class ZipSource:
             problem = "is compressed by another method than deflate"
             advice = "unpack the archive and use the folder instead"
         if problem is not None:
-            raise self._error(
-                f"{self.describe(name)} cannot be read, because it {problem}", advice=advice
-            ).with_values(expected="a plain file below the archive", got=problem)
+            raise self._error(f"{self.describe(name)} cannot be read, because it {problem}", advice=advice)
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         size = self.size_of(name)
@@ -342,9 +336,7 @@ class ZipSource:
                 message, advice = "the zip archive needs a password", "unpack it and use the folder instead"
             else:
                 message, advice = error.message, "pack the archive again"
-            raise self._error(f"{self.describe(name)}: {message}", advice=advice).with_values(
-                expected=error.expected, got=error.got
-            ) from error
+            raise self._error(f"{self.describe(name)}: {message}", advice=advice) from error
 
     def describe(self, name: str) -> str:
         return f"{self._path}/{self.path_of(name)[:NAME_SHOWN_MAX]}"
@@ -392,17 +384,13 @@ def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileReject
 
 def unreadable(what: str, cause: OSError, error: type[FileRejected]) -> FileRejected:
     """Convert an OSError from reading the file `what` into an `error`."""
-    return error(f"cannot read {what}: {cause.strerror}").with_values(
-        expected="a file that can be read", got=str(cause.strerror)
-    )
+    return error(f"cannot read {what}: {cause.strerror}")
 
 
 def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
     """Raise `error` if a folder or archive has more than `FILES_MAX` files."""
     if count > FILES_MAX:
-        raise error(
-            f"{path} has more than {FILES_MAX:,} files", advice="split it into smaller parts"
-        ).with_values(expected=f"at most {FILES_MAX} files", got="more")
+        raise error(f"{path} has more than {FILES_MAX:,} files", advice="split it into smaller parts")
 
 
 LINK: Final = "a link"
@@ -423,6 +411,4 @@ def link_error(what: str, error: type[FileRejected]) -> FileRejected:
 def check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
     """Raise `error` if the file `what` is larger than `max_bytes`."""
     if size_bytes > max_bytes:
-        raise error(f"{what} is larger than the limit of {max_bytes:,} bytes").with_values(
-            expected=f"at most {max_bytes} bytes", got="more"
-        )
+        raise error(f"{what} is larger than the limit of {max_bytes:,} bytes")

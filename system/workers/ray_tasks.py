@@ -55,7 +55,7 @@ class RayTasks:
             raise OtherReleaseError(
                 f"a Ray worker has {theirs}, but this machine has facechain {self._version}",
                 advice="install the same release on every machine of the cluster, and restart Ray there",
-            ).with_values(expected=self._version, got=version or "none")
+            )
         if version not in self._seen:
             self._seen.add(version)
             _log.warning(

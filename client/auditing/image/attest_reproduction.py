@@ -46,9 +46,7 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
     try:
         Attestation.decode(payload.encode())
     except DecodeError as error:
-        raise UsageError(f"--note must be {error.expected}, not {error.got}").with_values(
-            expected=error.expected, got=error.got
-        ) from error
+        raise UsageError(f"--note must be {error.expected}, not {error.got}") from error
     return provenance, payload
 
 
@@ -59,16 +57,10 @@ def _verified_provenance(found: Audit, number: int) -> Provenance:
     """
     if found.result is not Result.VERIFIED:
         kind, reason = _REFUSALS[found.result]
-        raise kind(f"cannot attest the image: {reason}").with_values(
-            expected="the pixels of a registered image", got=reason
-        )
+        raise kind(f"cannot attest the image: {reason}")
     if number >= len(found.claims):
-        raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}").with_values(
-            expected=f"0 to {len(found.claims) - 1}", got=str(number)
-        )
+        raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}")
     provenance = found.claims[number].provenance
     if provenance is None:
-        raise CheckFailedError(f"cannot attest claim {number}: its evidence failed a check").with_values(
-            expected="valid evidence", got="evidence that fails a check"
-        )
+        raise CheckFailedError(f"cannot attest claim {number}: its evidence failed a check")
     return provenance

@@ -49,9 +49,7 @@ def read_image(data: bytes, name: str) -> AuditedImage:
         return examine_image(data, name)
     except ImageRejected as error:
         if (cause := why_unreadable(data)) is not None:
-            raise UsageError(f"{name}: {cause}").with_values(
-                expected=error.expected, got=error.got
-            ) from error
+            raise UsageError(f"{name}: {cause}") from error
         raise UsageError(name).because(error) from error
 
 

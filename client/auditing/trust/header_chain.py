@@ -176,12 +176,11 @@ class _Intake:
         """Raise HeaderFromFuture if a header was left out. `source` names the headers' file or node."""
         if (header := self.newest_refused) is not None:
             seconds = (header.time_ms - self._now_ms) // 1_000
-            latest_ms = self._now_ms + self._chain.client.genesis.params.future_limit_ms
             raise HeaderFromFuture(
                 f"block {header.height} of {source} is dated {seconds:,} s ahead of this machine's clock, "
                 "so either this clock is slow or the block's producer had a fast clock",
                 advice="check this machine's clock and try again; if the clock is right, tell the network's operator",
-            ).with_values(expected=f"at most {latest_ms}", got=header.time_ms)
+            )
 
 
 def read_headers(
@@ -208,7 +207,7 @@ def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> Non
     if trusted is not None and found != trusted:
         raise CheckFailedError(
             f"the headers of {source} belong to network {found.hex()}, not to {trusted.hex()}"
-        ).with_values(expected=trusted.hex(), got=found.hex())
+        )
 
 
 def _refused(source: str, error: ConsensusError) -> CheckFailedError:
@@ -228,7 +227,5 @@ def _content(path: Path) -> bytes:
         if start != HEADERS_MAGIC:
             return start
         if path.stat().st_size > MAX_FILE_BYTES:
-            raise UsageError(
-                f"{path} is too large for a headers file: the limit is {MAX_FILE_BYTES:,} bytes"
-            ).with_values(expected=f"at most {MAX_FILE_BYTES} bytes", got=path.stat().st_size)
+            raise UsageError(f"{path} is too large for a headers file: the limit is {MAX_FILE_BYTES:,} bytes")
         return start + file.read()

@@ -57,7 +57,7 @@ async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
     if (proof.role.label, proof.key) != (role, key):
         raise CheckFailedError(
             f"the node sent a role proof for {proof.role.label} {proof.key.hex()} instead of {role} {key.hex()}"
-        ).with_values(expected=f"{role} {key.hex()}", got=f"{proof.role.label} {proof.key.hex()}")
+        )
     return RoleFile(genesis=genesis.encode(), proof=proof)
 
 

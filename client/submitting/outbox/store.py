@@ -354,9 +354,7 @@ def _damaged(what: str, got: str) -> CheckFailedError:
             Command(join_words(["mv", str(folder), str(aside)])),
             ", and submit its images again unless `facechain audit` finds them",
         )
-    return CheckFailedError(f"{what} is damaged: {got[:120]}", advice=advice).with_values(
-        expected="what submit wrote", got=got[:120]
-    )
+    return CheckFailedError(f"{what} is damaged: {got[:120]}", advice=advice)
 
 
 def drop_command(name: str, data_dir: Path | None = None) -> Command:

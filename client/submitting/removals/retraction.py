@@ -367,9 +367,7 @@ async def draft_retraction(
     try:
         Retract.decode(Retract(target=target, record=None, reason=reason).encode())
     except DecodeError as error:
-        raise UsageError(f"--reason must be {error.expected}, not {error.got}").with_values(
-            expected=error.expected, got=error.got
-        ) from error
+        raise UsageError(f"--reason must be {error.expected}, not {error.got}") from error
     if parts := outbox.parts_of(target):
         advice = f"retract each of its parts: {', '.join(part.hex() for part in parts)}"
         raise UsageError("TARGET is a group of batches, which cannot be withdrawn in one step", advice=advice)
@@ -383,7 +381,5 @@ async def draft_retraction(
         count = await client.record_count(target)
         if record not in range(count):
             allowed = f"its records are numbered 0 to {count - 1}" if count else "it is not a batch"
-            raise UsageError(f"the target has no --record {record}: {allowed}").with_values(
-                expected=f"0 to {count - 1}" if count else "none: the target is not a batch", got=str(record)
-            )
+            raise UsageError(f"the target has no --record {record}: {allowed}")
     return Retract(target=target, record=record, reason=reason)

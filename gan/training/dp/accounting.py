@@ -102,8 +102,6 @@ def sample_rate(*, batch: int, records: int) -> float:
             f"too few records for private training: found {records}, but a batch of {batch} needs "
             f"{math.ceil(batch / MAX_SAMPLE_RATE)}",
             advice="use more data or a smaller batch",
-        ).with_values(
-            expected=f"at least {math.ceil(batch / MAX_SAMPLE_RATE)} for a batch of {batch}", got=str(records)
         )
     return batch / records
 
@@ -115,9 +113,7 @@ def check_delta(delta: float, *, records: int) -> None:
     private.
     """
     if delta * records >= 1:
-        raise PrivacyError(
-            f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}"
-        ).with_values(expected=f"below 1/{records}, the number of records", got=f"{delta:g}")
+        raise PrivacyError(f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}")
 
 
 @cache
@@ -144,7 +140,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
         raise PrivacyError(
             f"the privacy accountants disagree: PRV gives ε = {prv:.4f}, above RDP's {rdp:.4f}"
-        ).with_values(expected=f"PRV at most RDP's {rdp:.4f}", got=f"{prv:.4f}")
+        )
     return Spending(prv=prv, rdp=rdp)
 
 
@@ -178,7 +174,7 @@ def _noise_by_rdp(epsilon: float, delta: float, rate: float, steps: int) -> floa
         except ValueError as error:
             raise PrivacyError(
                 f"no noise level meets the privacy budget ({error})", advice="raise --dp-epsilon"
-            ).with_values(got=str(error)) from error
+            ) from error
     return float(enough)
 
 

@@ -27,15 +27,11 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
         raise ConfigError(
             f"a {config.discriminator.family} discriminator cannot be trained privately",
             advice="use the dcgan family (ppsa-paper, ppsa-plus)",
-        ).with_values(
-            expected="the dcgan family (ppsa-paper, ppsa-plus)", got=str(config.discriminator.family)
         )
     if config.start_sha256:
         raise ConfigError(
             "private training cannot start from pretrained weights, because they may reveal faces",
             advice="to start from a public generator, use --preset ppsa-adapt",
-        ).with_values(
-            expected="random ones, which no face has touched", got=f"start_sha256={config.start_sha256}"
         )
     loss = config.loss
     if loss.kind is not LossKind.BCE:
@@ -82,7 +78,4 @@ def check_recipe(config: TrainingConfig) -> None:
             "this configuration is not suitable for private training "
             f"({'; '.join(changes(config)) or config.preset})",
             advice="apply private_recipe first",
-        ).with_values(
-            expected="one that private_recipe leaves as it is",
-            got="; ".join(changes(config)) or config.preset,
         )

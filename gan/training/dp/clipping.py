@@ -111,9 +111,6 @@ def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_LayerPass]:
         raise ConfigError(
             f"{type(network).__name__} cannot be trained privately: it must consist only of convolutional "
             "and linear layers that each run once, in the order of their parameters"
-        ).with_values(
-            expected="convolutions and linear layers that run once, in the order of their parameters",
-            got=type(network).__name__,
         )
     gradients = torch.autograd.grad(total, [output for _, _, output in seen])
     return [

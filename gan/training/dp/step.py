@@ -85,7 +85,7 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
         raise PrivacyError(
             f"a per-person guarantee requires an identity for every image, but it is missing for {unnamed} of them",
             advice="add the missing identities to labels.csv, or give each person a folder and add --folders-are-people",
-        ).with_values(expected="an identity for each image in labels.csv", got=f"{unnamed} images without")
+        )
     people = faces.images_by_person()
     return [np.array(people[who]) for who in sorted(people)]
 
@@ -117,10 +117,7 @@ def open_secret(folder: Path, *, group: ProcessGroup, compiled: bool) -> Secret 
             support.
     """
     if group.size > 1 or compiled:
-        raise ConfigError("private training must run in a single process, without --compile").with_values(
-            expected="one process, without --compile",
-            got=f"{group.size} processes" + (", compiled" if compiled else ""),
-        )
+        raise ConfigError("private training must run in a single process, without --compile")
     place = SecretFolder.of(folder)
     return place.create() if newest_state(folder) is None else place.read()
 
@@ -154,8 +151,6 @@ class PrivateTrainer(Trainer):
                 f"a privacy budget of ε = {config.privacy.epsilon:g} is too small for one step, which costs "
                 f"{spending(self.mechanism, 1).prv:.3f}",
                 advice="raise the noise multiplier or the privacy budget",
-            ).with_values(
-                expected=f"at least {spending(self.mechanism, 1).prv:.3f}", got=f"{config.privacy.epsilon:g}"
             )
 
     @property
@@ -173,9 +168,6 @@ class PrivateTrainer(Trainer):
             raise PrivacyError(
                 f"the privacy budget is spent: ε = {self.config.privacy.epsilon:g} allows only "
                 f"{self._allowed} steps"
-            ).with_values(
-                expected=f"at most {self._allowed} steps at ε = {self.config.privacy.epsilon:g}",
-                got=f"step {self.step + 1}",
             )
         super().run_step()
 
@@ -338,10 +330,10 @@ class PrivateTrainer(Trainer):
             raise CheckpointError(
                 f"the privacy accountant's history in the checkpoint is {state.get('dp_history')}, but this "
                 f"run expects {expected}"
-            ).with_values(expected=str(expected), got=str(state.get("dp_history")))
+            )
         self._drawn = str(state.get(DRAWS, BY_POSITION if self.step else PER_RECORD))
         known = state.get("dp_secret")
         if self._secret is not None and known and known != self._secret.fingerprint:
             raise CheckpointError(
                 "secret/noise.key belongs to a different run", advice="restore this run's key"
-            ).with_values(expected=str(known), got=self._secret.fingerprint)
+            )

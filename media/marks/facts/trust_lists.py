@@ -54,7 +54,5 @@ def _load_file(path: Path) -> bytes:
             advice="correct the path in the option, or in the c2pa_trust or c2pa_tsa_trust setting",
         ) from error
     if len(pem) > LIST_BYTES_MAX:
-        raise CertificateError(
-            f"the trust list {path} is larger than the limit of {LIST_BYTES_MAX:,} bytes"
-        ).with_values(expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
+        raise CertificateError(f"the trust list {path} is larger than the limit of {LIST_BYTES_MAX:,} bytes")
     return read_roots(pem, str(path))

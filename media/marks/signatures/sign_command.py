@@ -43,23 +43,19 @@ def run_sign_command(command: Sequence[str], data: bytes) -> bytes:
         SigningError: the command cannot be started, fails or does not finish in time.
     """
     if not command:
-        raise SigningError("cannot run the signing command: it is empty").with_values(
-            expected="one that runs", got="an empty command"
-        )
+        raise SigningError("cannot run the signing command: it is empty")
     name = command[0]
     try:
         done = subprocess.run(command, input=data, capture_output=True, check=False, timeout=COMMAND_SECONDS)
     except OSError as error:
-        raise SigningError(f"cannot run the signing command: {error}").with_values(
-            expected="one that runs", got=str(error)
-        ) from error
+        raise SigningError(f"cannot run the signing command: {error}") from error
     except subprocess.TimeoutExpired:
         raise SigningError(
             f"the signing command {name} did not finish within {COMMAND_SECONDS:g} s"
-        ).with_values(expected="one that runs", got=f"no end within {COMMAND_SECONDS:g} s") from None
+        ) from None
     if done.returncode:
         stderr = done.stderr.decode(errors="replace").strip()[:GOT_CHARACTERS_MAX] or "no message"
         raise SignCommandFailedError(
             f"the signing command {name} failed with exit code {done.returncode}: {stderr}"
-        ).with_values(got=stderr)
+        )
     return done.stdout

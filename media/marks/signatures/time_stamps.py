@@ -123,15 +123,11 @@ class TimeStampAuthority:
     def __init__(self, url: str) -> None:
         """Use the authority at `url`, which may include a user name and a password. Raise MarkError if it is invalid."""
         if not url.startswith(("http://", "https://")):
-            raise MarkError(
-                f"the timestamp authority's URL {url} must start with http:// or https://"
-            ).with_values(expected="a URL of http or https", got=url)
+            raise MarkError(f"the timestamp authority's URL {url} must start with http:// or https://")
         try:
             parts = urlsplit(url)
         except ValueError as error:
-            raise MarkError(f"the timestamp authority's URL is invalid: {error}").with_values(
-                expected="a URL of http or https", got=url
-            ) from error
+            raise MarkError(f"the timestamp authority's URL is invalid: {error}") from error
         self._url = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
         self._headers = {"Content-Type": "application/timestamp-query", "User-Agent": "facechain"}
         if parts.username is not None:
