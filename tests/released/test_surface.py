@@ -1,4 +1,4 @@
-"""What each release offered to programs and scripts is still there, where it was."""
+"""What the manual of the newest release offered to programs and scripts is still there."""
 
 import json
 import subprocess
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from released.records import RELEASES
+from released.records import SURFACE
 from released.surface.commands import narrower
 from released.surface.declared import compare_types, read_declared
 from released.surface.losses import GROUPS
@@ -16,35 +16,25 @@ from support.warm_start import warm_python
 MARKS = ["facechain.media.marks"]
 
 
-@pytest.fixture(scope="module")
-def comparisons(environment: Path) -> dict[str, dict]:
-    """Compare with every release in one process of the environment that is checked."""
-    files = {release: str(folder / "surface.json") for release, folder in RELEASES.items()}
+def test_nothing_is_gone_or_narrower(environment: Path) -> None:
     source = (
         f"import sys; sys.path.insert(0, {str(Path(__file__).parents[1])!r}); "
-        f"from released.surface.__main__ import main; main({list(files.values())!r})"
+        f"from released.surface.__main__ import main; main([{str(SURFACE)!r}])"
     )
     is_own = environment == Path(sys.prefix)
     command = warm_python(source) if is_own else [environment / "bin" / "python", "-c", source]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
-    results = json.loads(done.stdout)
-    return {release: results[file] for release, file in files.items()}
-
-
-@pytest.mark.parametrize("release", RELEASES)
-def test_nothing_is_gone_or_narrower(comparisons: dict[str, dict], release: str) -> None:
-    compared = comparisons[release]
+    compared = json.loads(done.stdout)
     assert compared["losses"] == {group: [] for group in GROUPS}
     if compared["not_compared"]:
         pytest.skip(f"not installed: {', '.join(compared['not_compared'])}")
 
 
-def test_only_the_corrected_options_may_become_repeatable() -> None:
+def test_an_option_may_not_become_repeatable() -> None:
     once = {"required": False, "default": None, "takes": "text", "choices": [], "variables": []}
     repeatable = {**once, "takes": "text, repeatable"}
-    assert list(narrower("--peers", once, repeatable)) == []
-    assert list(narrower("--key", once, repeatable)) == ["took text, takes text, repeatable"]
+    assert list(narrower(once, repeatable)) == ["took text, takes text, repeatable"]
 
 
 def type_losses(recorded: dict) -> list[str]:

@@ -11,8 +11,8 @@ from facechain.consensus.block import Block, seal_header
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.statement import sign_statement
-from facechain.node.chain.active_chain import ChainState
-from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.active_chain import ActiveChain
+from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.store.lmdb_store import LmdbStore
@@ -29,29 +29,29 @@ async def test_a_stored_chain_goes_over_to_version_2(tmp_path: Path) -> None:
         os.umask(mask)
     genesis = read_genesis(tmp_path / "node-1" / "genesis.json")
     with LmdbStore.open(tmp_path / "node-1" / "store") as store:
-        chain, now_ms = ChainState.open(store, genesis), time.time_ns() // 1_000_000
+        chain, now_ms = ActiveChain.open(store, genesis), time.time_ns() // 1_000_000
         following = chain.tree.tip.height + 1
         with chain.view() as view:
             held = {key: view.roles_at(key.public, following) for key in stored_keys(tmp_path)}
         producer = next(key for key, roles in held.items() if SEALING_ROLE in roles)
         administrators = [key for key, roles in held.items() if Role.ADMIN in roles]
-        async with ChainRunner.open(chain, lambda: now_ms) as runner:
+        async with ChainWriter.open(chain, lambda: now_ms) as writer:
             for key in administrators:
                 asked = sign_statement(
                     key,
                     genesis.network_id,
                     payload=ProtocolUpgrade(version=2, activation_height=following + 2),
                     kind=Kind.PROTOCOL_UPGRADE,
-                    sequence=runner.mempool.next_sequence(key.public),
+                    sequence=writer.mempool.next_sequence(key.public),
                     claimed_time_ms=now_ms,
                 )
-                assert (await runner.submit([asked]))[0].queued
+                assert (await writer.submit([asked]))[0].queued
             versions = []
             for _ in range(4):
                 now_ms += genesis.params.spacing_ms
-                template = await runner.template(producer.public, now_ms)
+                template = await writer.template(producer.public, now_ms)
                 sealed = seal_header(producer, genesis.network_id, solve(template.header))
-                _, refused = await runner.add_blocks([Block(sealed, template.body)], lambda _block: None)
+                _, refused = await writer.add_blocks([Block(sealed, template.body)], lambda _block: None)
                 assert refused == []
                 versions.append(sealed.header.version)
         assert versions == [1, 1, 2, 2]

@@ -11,6 +11,8 @@ from types import ModuleType
 
 import pytest
 
+from facechain import client, gan
+from facechain.media import anonymization, marks
 from support.declared_api import declared
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -68,3 +70,9 @@ def test_the_page_of_routes_has_callers_parameters_bodies_fields_and_errors() ->
 @pytest.mark.slow
 def test_prose_is_escaped_and_code_is_not(reference: ModuleType) -> None:
     assert reference.as_markdown("a <b> * `<c> *`\n\n    d * e") == "a \\<b> \\* `<c> *`\n\n    d * e"
+
+
+def test_the_manual_names_the_whole_python_api() -> None:
+    page = (DOCS / "python.md").read_text("utf-8")
+    named = set(re.findall(r"^### `(\w+)`$", page, re.MULTILINE))
+    assert named == {*client.__all__, *marks.__all__, *anonymization.__all__, *gan.__all__}

@@ -1,11 +1,10 @@
 """What programs and scripts can rely on in the facechain that is installed, and what it lacks of an earlier release.
 
-    python -m released.surface FILE...                    compare the installed version with records; prints JSON
+    python -m released.surface FILE                       compare the installed version with a record; prints JSON
     python -m released.surface --write FILE PACKAGE...    record the installed version, with the API of these packages
 
-Everything is looked up where it was: what moved counts as there while its old place works. Additions are fine. Losses
-are what is gone or narrower, such as an option that must be given now, a variable that is no longer read, a route that
-wants a token, or a parameter that has another place.
+Additions are fine. Losses are what is gone or narrower, such as an option that must be given now, a variable that is no
+longer read, a route that wants a token, or a parameter that has another place.
 
 Needs click and what facechain itself needs, so that another installed version can run it. Modules that want a missing
 extra are passed over and named.
@@ -74,8 +73,7 @@ def compare(recorded: Entries) -> tuple[Losses, list[str]]:
         except Exception as error:  # noqa: BLE001 - the other parts are told all the same
             losses[group].append(f"cannot be read: {type(error).__name__}: {error}")
     skipped = compare_modules(recorded["modules"], losses)
-    if "types" in recorded:
-        compare_types(recorded["types"], recorded["modules"], losses)
+    compare_types(recorded["types"], recorded["modules"], losses)
     return losses, skipped
 
 
@@ -88,13 +86,10 @@ def main(arguments: Sequence[str]) -> int:
         case ["--write", file, *packages] if packages:
             Path(file).write_text(layout(read_surface(packages), 3) + "\n", "utf-8")
             return 0
-        case [first, *_] if not first.startswith("-"):
-            results = {}
-            for file in arguments:
-                losses, skipped = compare(json.loads(Path(file).read_text("utf-8")))
-                results[file] = {"losses": losses, "not_compared": skipped}
-            click.echo(json.dumps(results, indent=1, ensure_ascii=False))
-            return int(any(any(result["losses"].values()) for result in results.values()))
+        case [file] if not file.startswith("-"):
+            losses, skipped = compare(json.loads(Path(file).read_text("utf-8")))
+            click.echo(json.dumps({"losses": losses, "not_compared": skipped}, indent=1, ensure_ascii=False))
+            return int(any(losses.values()))
     click.echo(__doc__, err=True)
     return 3
 

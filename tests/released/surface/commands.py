@@ -11,9 +11,6 @@ import click
 
 from released.surface.losses import PACKAGE, Entries, Losses
 
-MADE_REPEATABLE = {"--peers", "--time-stamp", "--trust", "--tsa-trust"}
-"""The options whose repeats were corrected to add up. With any other, a script may rely on the last value winning."""
-
 
 def find_command(path: str) -> tuple[click.Command, click.Context]:
     """Return the command that words on a command line lead to, also a hidden one; LookupError when there is none."""
@@ -85,21 +82,20 @@ def compare_commands(recorded: Entries, losses: Losses) -> None:
             losses["commands"].append(f"{path}: gone")
             continue
         for name, was in options.items():
-            texts = narrower(name, was, present[name]) if name in present else ["gone"]
+            texts = narrower(was, present[name]) if name in present else ["gone"]
             losses["options"] += [f"{path}, {name}: {text}" for text in texts]
         known = {present[name]["name"] for name in options if name in present}
         new = [name for name, now in present.items() if now["required"] and now["name"] not in known]
         losses["options"] += [f"{path}, {name}: has to be given now" for name in new]
 
 
-def narrower(name: str, was: Entries, now: Entries) -> Iterator[str]:
+def narrower(was: Entries, now: Entries) -> Iterator[str]:
     """Yield what an option or argument no longer takes, and a default that changed."""
     if now["required"] and not was["required"]:
         yield "has to be given now"
     if now["default"] != was["default"]:
         yield f"default was {was['default']}, is {now['default']}"
-    adds_up = name in MADE_REPEATABLE and now["takes"] == f"{was['takes']}, repeatable"
-    if now["takes"] not in (was["takes"], "text", "path") and not adds_up:
+    if now["takes"] not in (was["takes"], "text", "path"):
         yield f"took {was['takes']}, takes {now['takes']}"
     for lost in set(was["choices"]) - set(now["choices"] or was["choices"]):
         yield f"does not take {lost}"

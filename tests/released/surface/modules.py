@@ -1,11 +1,9 @@
-"""What programs import: every module with its public names and the parameters of what can be called."""
+"""What programs import: the documented packages with their public names and the parameters of what can be called."""
 
 from __future__ import annotations
 
 import importlib
 import inspect
-import sys
-from collections.abc import Iterator
 from typing import Any
 
 from released.surface.calls import lost_calls
@@ -31,7 +29,7 @@ def signature(owner: Any, name: str) -> str | None:
 
 
 def compare_modules(recorded: Entries, losses: Losses) -> list[str]:
-    """Import every recorded module by its old name; return those that want something that is not installed."""
+    """Import every recorded module; return those that want something that is not installed."""
     skipped = []
     for path, names in recorded.items():
         try:
@@ -53,17 +51,4 @@ def compare_modules(recorded: Entries, losses: Losses) -> list[str]:
                 losses["names"].append(f"{path}.{name}: gone")
             elif old and (new := signature(owner, inner)):
                 losses["parameters"] += [f"{path}.{name}, {text}" for text in lost_calls(old, new)]
-    losses["modules"] += loaded_twice()
     return skipped
-
-
-def loaded_twice() -> Iterator[str]:
-    """Yield the modules that have one file and are two objects, so that a class of one is not that of the other."""
-    loaded: dict[str, dict[int, str]] = {}
-    for path, module in list(sys.modules.items()):
-        file = getattr(module, "__file__", None)  # a module of several parts has none
-        if path.partition(".")[0] == PACKAGE and file:
-            loaded.setdefault(file, {})[id(module)] = path
-    yield from (
-        f"{' and '.join(paths.values())}: loaded twice" for paths in loaded.values() if len(paths) > 1
-    )

@@ -1,4 +1,4 @@
-"""Input that df6eb01 accepted is still accepted, and each later guard refuses only the harm that it prevents."""
+"""Each guard refuses only the harm that it prevents, and accepts similar input that is harmless."""
 
 import json
 from pathlib import Path
@@ -11,7 +11,7 @@ from facechain.gan.model.latents import latent_batch
 from facechain.media.anonymization.anonymization_json import FORMAT as ANONYMIZATION_FORMAT
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
-from support.governance import ALICE, BOB, governance
+from support.governance import governance
 from support.onnx_generators import write_generator, write_portraits
 from support.submitting import images, produced
 
@@ -29,11 +29,11 @@ def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
     write_portraits(Path("p.onnx"))
 
 
-def generate_and_move_away(capsys, *options, as_earlier_release=False):
+def generate_and_move_away(capsys, *options, without_hashes=False):
     output(capsys, "generate", *FACES, "--out", "round", *options)
     for path in Path("round").glob("*.png"):
         path.unlink()
-    if as_earlier_release:
+    if without_hashes:
         edit("stage.json", lambda text: text[: text.index(',"written_sha256"')] + "}\n")
 
 
@@ -48,10 +48,10 @@ def leftovers():
     return {path.name: path.read_bytes() for path in Path("round").iterdir()}
 
 
-@pytest.mark.parametrize("as_earlier_release", [False, True])
+@pytest.mark.parametrize("without_hashes", [False, True])
 @pytest.mark.parametrize("moved", [None, *LEFTOVERS])
-def test_generate_replaces_its_own_leftovers(capsys, as_earlier_release, moved):
-    generate_and_move_away(capsys, as_earlier_release=as_earlier_release)
+def test_generate_replaces_its_own_leftovers(capsys, without_hashes, moved):
+    generate_and_move_away(capsys, without_hashes=without_hashes)
     if moved:
         Path("round", moved).unlink()
     generate_and_move_away(capsys, "--first", "4")
@@ -65,7 +65,7 @@ def test_generate_leaves_no_labels_of_earlier_portraits(capsys):
 
 
 @pytest.mark.parametrize(
-    "name, change, as_earlier_release",
+    "name, change, without_hashes",
     [
         ("metadata.jsonl", lambda text: text.replace('"person":1', '"person":0'), False),
         ("metadata.jsonl", lambda text: text.replace("}", ',"hat":1}'), True),
@@ -75,8 +75,8 @@ def test_generate_leaves_no_labels_of_earlier_portraits(capsys):
         ("stage.json", lambda text: json.dumps(json.loads(text) | {"note": "mine"}), True),
     ],
 )
-def test_generate_keeps_leftovers_that_the_user_has_changed(capsys, name, change, as_earlier_release):
-    generate_and_move_away(capsys, as_earlier_release=as_earlier_release)
+def test_generate_keeps_leftovers_that_the_user_has_changed(capsys, name, change, without_hashes):
+    generate_and_move_away(capsys, without_hashes=without_hashes)
     edit(name, change)
     before = leftovers()
     code, error = failure(capsys, "generate", *FACES, "--out", "round")
@@ -95,20 +95,6 @@ def test_one_link_is_taken_and_named_unless_it_leads_to_anonymised_photographs(c
     assert "extra.png ->" in caplog.text
     Path("pool/anonymization.json").write_text(json.dumps({"format": ANONYMIZATION_FORMAT}))
     assert "has anonymised photographs" in failure(capsys, *command, "again")[1]
-
-
-@pytest.mark.parametrize("administrators", [(ALICE,), (ALICE, BOB)], ids=["one", "two of two"])
-@pytest.mark.parametrize("has_checkpoint", [False, True])
-def test_last_needed_administrator_rotates_until_a_checkpoint_exists(
-    monkeypatch, capsys, administrators, has_checkpoint
-):
-    quorum = len(administrators)
-    with governance(monkeypatch, Path.cwd(), capsys, administrators=administrators, quorum=quorum) as net:
-        net.node.seal()
-        if has_checkpoint:
-            net.checkpoint(*administrators)
-        code, text = net.run("key rotate new --key alice")
-    assert (code, "no new proof file would verify" in text) == (5 if has_checkpoint else 0, True)
 
 
 @pytest.mark.parametrize(

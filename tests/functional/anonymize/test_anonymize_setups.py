@@ -1,4 +1,4 @@
-"""Folders, variables and systems with which 4f1e3ac worked still work."""
+"""`anonymize` with numbered folders, with RAY_ADDRESS, and on systems without ONNX Runtime."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from facechain.cli.main import run
 from support.faces import made_faces, png
 from support.namespaces import ONLY_LOOPBACK
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 def write_people(root, names):
@@ -77,7 +77,7 @@ def test_onnx_runtime_is_required_only_where_it_has_a_wheel(system, machine, pyt
 
 def test_without_onnx_runtime_a_node_loads_and_anonymize_names_the_cause(tmp_path):
     script = (
-        "import sys; sys.modules['onnxruntime'] = None; import facechain.node.run, facechain.node.client; "
+        "import sys; sys.modules['onnxruntime'] = None; import facechain.node.run, facechain.client; "
         "from facechain.cli.main import main; main()"
     )
     command = ["anonymize", write_people(tmp_path / "in", ["a"]), "--aligned", "--out", tmp_path / "out"]

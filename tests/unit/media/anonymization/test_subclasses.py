@@ -1,9 +1,10 @@
-"""Subclasses that were written for 4f1e3ac still decide what the anonymiser finds and paints."""
+"""Subclasses of `FaceSearch` and `FacePainter` decide what the anonymiser finds and paints."""
 
 import numpy as np
 
 from facechain.media.anonymization import ALIGNED, FacePainter, anonymize_files, anonymize_image
-from facechain.media.anonymization.detection import Face, FaceSearch
+from facechain.media.faces.detection.detector_interface import Face
+from facechain.media.faces.detection.search import FaceSearch
 from support.photographs import DETECTOR, drawn_faces, file_of, opened, scene
 
 PHOTO = scene(240, 160, (150, 50, 48))
