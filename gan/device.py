@@ -15,10 +15,11 @@ from typing import Any
 import torch
 
 from facechain.consensus.base.exit_codes import ExitCode
+from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE, is_gpu_expected
 from facechain.system.resources import cpu_quota_cores
 
-from .errors import ConfigError, GpuUnavailableError, ProducerError
+from .errors import ConfigError, GpuUnavailableError
 from .malloc_tuning import keep_freed_memory
 
 CHOICES = ("auto", "cpu", "cuda")
@@ -30,7 +31,7 @@ _cuda_flags = RLock()
 """PyTorch's flags belong to the whole process, so only one thread at a time may change them and compute."""
 
 
-class DeviceError(ProducerError):
+class DeviceError(ExplainedError):
     """A GPU is there, but PyTorch cannot compute on it."""
 
     exit_code = ExitCode.REFUSED

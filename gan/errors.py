@@ -11,11 +11,6 @@ from facechain.system.errors import ExplainedError
 from facechain.system.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
 from facechain.system.errors import check_range as check_range  # noqa: PLC0414 - same
 
-FAILED = ExitCode.FAILED
-
-ProducerError = ExplainedError
-"""The base class of the errors raised while training a model, generating images or marking them as synthetic."""
-
 
 class GpuUnavailableError(ConfigError):
     """The GPU is full, is not there yet or was reset. The same options may work later.
@@ -34,25 +29,25 @@ class TooFewImagesError(ConfigError):
     """There are too few images for the clusters that the options ask for."""
 
 
-class DatasetError(ProducerError):
+class DatasetError(ExplainedError):
     """A data set is missing or empty, or contains a file that cannot be used."""
 
 
-class CheckpointError(ProducerError):
+class CheckpointError(ExplainedError):
     """A saved model or training state is missing, damaged, or belongs to another neural network."""
 
 
-class TrainingDivergedError(ProducerError):
+class TrainingDivergedError(ExplainedError):
     """A loss or weight stopped being a finite number."""
 
-    exit_code = FAILED
+    exit_code = ExitCode.FAILED
 
 
 class CollapseError(TrainingDivergedError):
     """The generator draws nearly the same face for every latent vector."""
 
 
-class LostProcessError(ProducerError, RuntimeError):
+class LostProcessError(ExplainedError, RuntimeError):
     """One of the processes that train together has ended or stopped responding.
 
     It is also a RuntimeError, like the error from PyTorch that it replaces, because programs may catch that.
@@ -61,29 +56,29 @@ class LostProcessError(ProducerError, RuntimeError):
     exit_code = ExitCode.REFUSED
 
 
-class FilterError(ProducerError):
+class FilterError(ExplainedError):
     """The filter that rejects generated images resembling a training face cannot be built or calibrated."""
 
 
-class PrivacyError(ProducerError):
+class PrivacyError(ExplainedError):
     """A privacy guarantee or measurement is impossible with the given data or settings."""
 
     exit_code = ExitCode.REFUSED
 
 
-class StageError(ProducerError):
+class StageError(ExplainedError):
     """The provenance record of a pipeline step is invalid, for example too large or based on an unknown step."""
 
 
-class ImageStoreError(ProducerError):
+class ImageStoreError(ExplainedError):
     """An image file cannot be written to or read from an image store, or the stored file was altered."""
 
     exit_code = ExitCode.REFUSED
 
 
-class BatchFolderError(ProducerError):
+class BatchFolderError(ExplainedError):
     """A produced batch folder cannot be written or is inconsistent."""
 
 
-class ReportError(ProducerError):
+class ReportError(ExplainedError):
     """An input file of a report is missing, damaged or belongs to another run."""

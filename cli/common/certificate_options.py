@@ -86,6 +86,7 @@ def open_marker(
         CertificateError: the certificate or its key cannot be used for signing.
     """
     from facechain.media.marks import marker_from_certificate
+    from facechain.media.marks.signatures.certificate_files import FILE_BYTES_MAX
     from facechain.node.keys.owner_only_files import read_private_file
 
     chain, key_file, read_key = _moved_files(options, data_dir) or (
@@ -106,7 +107,7 @@ def open_marker(
         origin=origin,
         watermarks=watermarks,
         options=marking,
-        read_key_file=lambda path: read_key(path, max_bytes=marker_from_certificate.FILE_BYTES_MAX),
+        read_key_file=lambda path: read_key(path, max_bytes=FILE_BYTES_MAX),
     ) as marker:
         yield marker
 

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
-from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels
 from facechain.system.errors import FileRejected
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.bounded_read import read_file

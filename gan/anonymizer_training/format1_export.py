@@ -1,6 +1,6 @@
-"""Exports the anonymizer model from the last checkpoint of a training run of release 0.3.0.
+"""Exports the anonymizer model from the last checkpoint of a training run of format 1.
 
-That release trained other networks, and wrote their model only at the end of a run. Such a run cannot be
+Such a run has other networks, and has a model only if it reached its end. It cannot be
 trained further, but what it has learned can be exported in format 1, which `anonymize --weights` runs.
 """
 
@@ -54,7 +54,7 @@ _log: Final = logging.getLogger(__name__)
 
 
 def is_format1_run(state: Mapping[str, object]) -> bool:
-    """Return whether the content of a checkpoint was written by release 0.3.0."""
+    """Return whether the content of a checkpoint belongs to a run of format 1."""
     plan = state.get("plan")
     return isinstance(plan, dict) and plan.keys() == _PLAN_FIELDS
 
@@ -62,7 +62,7 @@ def is_format1_run(state: Mapping[str, object]) -> bool:
 def export_format1_run(state: Mapping[str, Any], data: Path, out: Path) -> dict[str, object]:
     """Write the model of the checkpoint `state` into the folder `out`, and return the summary of its run.
 
-    `data` is the data set that the run was started on. The summary has the fields of release 0.3.0, and
+    `data` is the data set that the run was started on. The summary has the fields of format 1, and
     `steps_done`.
 
     Raises:
@@ -99,7 +99,7 @@ def export_format1_run(state: Mapping[str, Any], data: Path, out: Path) -> dict[
         "model_digest": painter.digest,
     }
     if split.training.digest != plan["data_digest"]:
-        # This is no error, because later releases read some of the same files differently.
+        # This is no error, because the run may have read some of the same files differently.
         record["export_data_digest"] = split.training.digest
         _log.warning(
             "warning: the faces in %s differ from those that the run was started on, and will determine how "

@@ -1,4 +1,4 @@
-"""The networks in a checkpoint of release 0.3.0, which trained anonymizer models of format 1.
+"""The networks in the checkpoint of a run that trained an anonymizer model of format 1.
 
 They are only loaded and exported, never trained. The names and order of their layers are those of the
 checkpoints, and so cannot change.

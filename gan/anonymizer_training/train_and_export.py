@@ -70,7 +70,7 @@ def train_anonymizer(
 
     `auto_resume` continues the run in `out` if there is one, and otherwise starts it.
 
-    A run of release 0.3.0 is not trained further. `resume` exports the model of its last checkpoint.
+    A run of format 1 is not trained further. `resume` exports the model of its last checkpoint.
 
     Raises:
         ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`
@@ -121,11 +121,11 @@ def train_anonymizer(
 
 
 def _resume_format1_run(checkpoint: Path, data: Path, out: Path) -> dict[str, object] | None:
-    """If release 0.3.0 wrote the checkpoint, make sure that `out` has its model, and return the run's summary."""
+    """If the checkpoint is of format 1, make sure that `out` has its model, and return the run's summary."""
     state = load_state(checkpoint)
     if not is_format1_run(state):
         return None
-    # A model that 0.3.0 finished stays as it is, because registered images name its digest.
+    # A finished model stays as it is, because registered images name its digest.
     finished = read_document(out / RECORD_FILE)
     if finished and "steps_done" not in finished and all((out / name).is_file() for name in ModelV1.FILES):
         return finished

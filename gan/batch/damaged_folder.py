@@ -1,6 +1,6 @@
 """Repairs a batch folder whose files were emptied or truncated by a power cut.
 
-Releases up to 0.8.0 did not flush these files to disk. The batch is generated again from its seed, next to
+Some stored folders were never flushed to disk. The batch is generated again from its seed, next to
 the folder. If the result is the same batch, its files replace the damaged ones, so the registration and the
 link stay valid. No other file is changed.
 """
@@ -156,7 +156,7 @@ class DamagedFolder:
         found, whole = old.read_bytes(), (building / name).read_bytes()
         if is_cut_short(found, whole):
             return True
-        # Releases up to 0.14.0 drew other charts, and their table of the clusters lacked the last column.
+        # An intact folder may have other charts, and a table of the clusters without the last column.
         if name.as_posix() in CHARTS:
             return found.startswith(_PNG_START) and _PNG_END not in found
         if name == Path(CLUSTERING_FOLDER, CLUSTER_DESCRIPTIONS_FILE):

@@ -22,6 +22,7 @@ from facechain.gan.provenance_records import (
     terms_of,
     training_record,
 )
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
 from facechain.media.dataset.label_digest import LabelHashes
@@ -33,7 +34,7 @@ from facechain.media.dataset.layout import (
     PUBLISHED_LABELS_FILE,
 )
 from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
-from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
+from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.table import CLUSTER, FILE_NAME, write_metadata
 from facechain.media.dataset.title import TITLE_DETAIL
 from facechain.system.errors import FileRejected

@@ -228,7 +228,7 @@ def _choices(description: BatchDescription) -> dict[str, object]:
         "the portrait options": options.portraits and options.portraits.details(),
         "the clustering options": replace(options.clustering, detector=None),
         "the duplicate threshold": options.duplicate_rms,
-        # Inherited terms follow from the source, and release 0.8.0 did not save them all.
+        # Inherited terms follow from the source, and a stored description may lack some of them.
         "the model or its terms": (
             description.model,
             authors_terms(description.terms),

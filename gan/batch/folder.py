@@ -20,13 +20,7 @@ from typing import NamedTuple
 from facechain.consensus.image_records import Record, Records
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import BatchFolderError
-from facechain.gan.faces.generation import (
-    ImageObject,
-    describe_object,
-    encode_png,
-    image_name,
-    manifest_bytes,
-)
+from facechain.gan.faces.generation import ImageObject, describe_object, image_name, manifest_bytes
 from facechain.gan.faces.image_workers import pieces
 from facechain.gan.json_files import canonical_json
 from facechain.gan.provenance_records import StageRecord, extend
@@ -36,6 +30,7 @@ from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.pixels.png_encoding import encode_png
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file
 from facechain.system.files.synced import make_folders, sync_tree
 from facechain.system.workers.worker_calls import WorkerCalls, map_in_threads

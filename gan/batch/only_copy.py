@@ -14,14 +14,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.gan.errors import ProducerError
 from facechain.media.built_in_generators import (
     is_provable,
 )
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES
 from facechain.media.formats.chunks import png_chunks
-from facechain.system.errors import FileRejected
+from facechain.system.errors import ExplainedError, FileRejected
 
 if TYPE_CHECKING:
     from facechain.media.dataset.seed_store import SeedStore
@@ -56,7 +55,7 @@ def loss_of_planned(description: BatchDescription) -> str | None:
 
 def read_contents(folder: Path, seeds: SeedStore) -> BatchContents:
     """Find out how a folder's images could be made again. Of a damaged folder, nothing is assumed."""
-    with suppress(OSError, ProducerError, FileRejected, KeyError, TypeError, ValueError, StopIteration):
+    with suppress(OSError, ExplainedError, FileRejected, KeyError, TypeError, ValueError, StopIteration):
         batch = read_batch_file(folder / BATCH_FILE)
         weights = batch.details("checkpoint_sha256")
         image = next((folder / IMAGES).glob("[0-9]*.png")).read_bytes()

@@ -17,7 +17,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.clusters.clustering import Clustering, ClusteringOptions
-from facechain.gan.clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - released under this path
+from facechain.gan.clusters.stage_record import clustering_record
 from facechain.gan.data.generated_duplicates import DEFAULT_RMS_LEVELS
 from facechain.gan.errors import ConfigError
 from facechain.gan.existing_images.image_folder import ImageFolder
@@ -203,7 +203,6 @@ def generation_only(
     written: WrittenImages,
     loaded: AnyGenerator,
     renderer: Renderer,
-    device: Device | None = None,  # noqa: ARG001 - released; the renderer knows what computed
     copies: CopyOptions = UNCHANGED,
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records of images that were only generated, and neither filtered nor clustered."""

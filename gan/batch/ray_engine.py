@@ -19,16 +19,16 @@ from uuid import UUID, uuid4
 
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.errors import GpuUnavailableError, ImageStoreError, ProducerError
+from facechain.gan.errors import GpuUnavailableError, ImageStoreError
 from facechain.gan.existing_images.image_folder import FolderReader
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.portrait_options import PortraitOptions
 from facechain.gan.filtering.release_filter import ReleaseFilter
+from facechain.system.errors import ExplainedError
 from facechain.system.files.synced import make_folders
 from facechain.system.files.temporary import temporary_file
 from facechain.system.resources import usable_cores
-from facechain.system.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
-from facechain.system.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
+from facechain.system.workers.ray_cluster import cluster_cores, cluster_gpus, connected, joins_cluster
 from facechain.system.workers.ray_tasks import TASKS_PER_SLOT, RayTasks
 
 from .description import BatchDescription, check_same_faces, open_renderer, open_same_generator
@@ -46,7 +46,7 @@ GPU_WAIT_SECONDS = 900
 """How long a cluster that was joined may take to start its first worker with a GPU."""
 
 
-class WorkersDiedError(ProducerError):
+class WorkersDiedError(ExplainedError):
     """Every attempt at a Ray task ended with the death of its worker."""
 
     exit_code = ExitCode.REFUSED

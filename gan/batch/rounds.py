@@ -27,14 +27,14 @@ from typing import Final, Generic, TypeVar
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.errors import BatchFolderError, ImageStoreError, ProducerError
+from facechain.gan.errors import BatchFolderError, ImageStoreError
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import StageRecord
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.folder_damage import has_short_description, is_damaged
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, ROUNDS_FILE
 from facechain.media.errors import SigningError
-from facechain.system.errors import FileRejected
+from facechain.system.errors import ExplainedError, FileRejected
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file
 from facechain.system.files.locks import file_lock
 from facechain.system.files.synced import make_folders
@@ -110,7 +110,7 @@ class RoundsFolder:
 
     def delivered(self) -> int:
         """Return the number of the last delivered round. Raises `BatchFolderError` if its record is damaged."""
-        with suppress(ProducerError):
+        with suppress(ExplainedError):
             state = read_document(self.path / STATE_FILE) or {}
             if (
                 state.get("format") == FORMAT
@@ -128,7 +128,7 @@ class RoundsFolder:
 
     def generator(self) -> str | None:
         """Return in hex the SHA-256 of the latest run's generator, if it is known."""
-        with suppress(OSError, ProducerError):
+        with suppress(OSError, ExplainedError):
             saved = (read_document(self.path / STATE_FILE) or {}).get("generator_sha256")
             return saved if isinstance(saved, str) else stopped_generator(self.of_round(self.delivered() + 1))
         return None
@@ -238,7 +238,7 @@ class ProducerNode(Generic[ReceiptT]):
     def _repair_earlier(self, delivered: int) -> None:
         """Repair the folders of earlier rounds that a power cut has damaged, or warn if that fails.
 
-        Releases up to 0.8.0 did not flush these folders to disk. Individual images are checked only in the
+        Some stored folders were never flushed to disk. Individual images are checked only in the
         last delivered round, so that starting does not get slower as rounds add up.
         """
         for number in self.folder.numbers():
@@ -252,8 +252,8 @@ class ProducerNode(Generic[ReceiptT]):
                         f"repaired {out}. If the node has also lost the batch's files, upload them with "
                         "`facechain submit`"
                     )
-            except (ProducerError, OSError, SigningError) as error:
-                reason = error.message if isinstance(error, ProducerError) else error
+            except (ExplainedError, OSError, SigningError) as error:
+                reason = error.message if isinstance(error, ExplainedError) else error
                 self.producer.settings.warn(
                     f"{reason}. To repair the batch, rerun the original `produce` command with `--out {out}` "
                     "and without --every, --batches and --keep. A batch made with --mark cannot be "
@@ -377,7 +377,7 @@ class ProducerNode(Generic[ReceiptT]):
 
 
 def _device(folder: Path) -> str | None:
-    with suppress(ProducerError, KeyError, TypeError):
+    with suppress(ExplainedError, KeyError, TypeError):
         for stage in map(StageRecord.from_json, read_batch_file(folder / BATCH_FILE).stages):
             if stage.stage_type is StageType.GENERATION:
                 return dict(stage.details).get("device")

@@ -74,7 +74,7 @@ class SeedGuard:
         submitted = [] if self.settings.draws_seeds else list(self.settings.submitted_uses(commitment))
         is_known = self.seeds.has(self.seed) or bool(submitted)
         if options.first and not is_known:
-            if has_private_batch(out.parent, commitment):  # release 0.5.0 kept no seed file
+            if has_private_batch(out.parent, commitment):  # a private batch may have no seed file
                 raise self.error([UNKNOWN_USE])
             if not self.seeds.uses(self.seed):
                 self.settings.warn(

@@ -16,7 +16,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.reading_rules import LATEST_RULES
-from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.errors import ConfigError
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.faces.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
 from facechain.gan.faces.generation import AnyGenerator, Renderer, default_micro_batch, draws_portraits
@@ -37,6 +37,7 @@ from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.dataset.local_names import NEUTRAL_NAME, LocalName, local_names
 from facechain.media.marks.generator_model import Model
 from facechain.system.command_lines import join_words
+from facechain.system.errors import ExplainedError
 
 from .provenance import declare_model
 
@@ -197,6 +198,6 @@ class BatchSource:
 def _was_generated(images: Path, is_wanted: Callable[[Mapping[str, str]], bool]) -> bool:
     """Return whether `generate` or `produce` filled this folder, with a stage whose details `is_wanted` accepts."""
     for path in (images / STAGE_FILE, images.parent / BATCH_FILE):
-        with suppress(ProducerError, KeyError, TypeError, ValueError):
+        with suppress(ExplainedError, KeyError, TypeError, ValueError):
             return any(is_wanted(dict(stage["details"])) for stage in read_batch_file(path).stages)
     return False

@@ -18,11 +18,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Any, Final
 
-from facechain.gan.errors import BatchFolderError, ProducerError
+from facechain.gan.errors import BatchFolderError
 from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.media.dataset.layout import MANIFEST_FILE
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import sync_folder, write_file
 from facechain.system.files.locks import file_lock
 from facechain.system.files.synced import make_folders
@@ -56,7 +57,7 @@ def discard_unfinished(out: Path) -> None:
 def stopped_description(out: Path) -> BatchDescription | None:
     """Return the description of a stopped run of the batch `out`, without its seed. None if none can be read."""
     run = UnfinishedRun(out=out, folder=unfinished_folder(out))
-    with suppress(OSError, ProducerError, KeyError, TypeError, ValueError):
+    with suppress(OSError, ExplainedError, KeyError, TypeError, ValueError):
         if run.is_stopped:
             return BatchDescription.from_json(
                 (read_document(run.folder / RUN_FILE) or {})["description"], b""
@@ -161,7 +162,7 @@ class UnfinishedRun:
                 if saved["seed"]
                 else seeds.private_seed(bytes.fromhex(commitment))
             )
-        except (KeyError, TypeError, ValueError, ProducerError) as error:
+        except (KeyError, TypeError, ValueError, ExplainedError) as error:
             raise BatchFolderError(
                 f"cannot read the stopped run in {self.folder}: {error}",
                 advice="delete that folder to start again",

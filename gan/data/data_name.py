@@ -22,7 +22,7 @@ class DataName:
 
     text: str = NEUTRAL_NAME
     kind: str | None = NameKind.NEUTRAL.value
-    """A `NameKind`, or None for a run of an earlier release, which used the name of the data's folder."""
+    """A `NameKind`, or None for a run that records no kind, and used the name of the data's folder."""
 
     @classmethod
     def chosen(cls, text: str) -> Self:
@@ -45,5 +45,5 @@ class DataName:
         return {} if self.kind is None else {NAME_KIND: self.kind}
 
     def added_to(self, facts: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the content of a `dataset.json` with this name. Earlier releases ignore the place of its kind."""
+        """Return the content of a `dataset.json` with this name."""
         return {**facts, "source": self.text, FILES: {**facts.get(FILES, {}), **self.details()}}

@@ -1,6 +1,6 @@
 """Compare a data set with the one that a training run recorded in its `dataset.json`.
 
-This also detects runs of release 0.1.0 whose split was faulty. That release counted duplicates as separate
+This also detects faulty splits in runs that record no file counts. Those runs counted duplicates as separate
 images and missed the identities in many tables, so a person could be both trained on and held out.
 """
 

@@ -44,7 +44,7 @@ class FaceSet:
         digest: the SHA-256 of all file names and contents, in hex. It identifies the exact data.
         source: the name of the folder or archive that was read, without its parent folders.
         census: counts of the files that were used and left out.
-        former_digest: `digest` as facechain 0.1.0 computed it, with duplicate images included.
+        former_digest: `digest` with duplicate images included, as runs without file counts record it.
         people_source: where `identities` come from.
         files: every image file, with the duplicates, for private runs. Empty in a subset.
         record_warnings: what the operator of a private run should know about how files became its records.

@@ -26,7 +26,7 @@ from .source_duplicates import DuplicateIndex
 MAX_IMAGES: Final = 1_000_000
 PROBLEMS_SHOWN: Final = 8
 FORMER_SUFFIXES: Final = frozenset({".png", ".webp", ".jpg", ".jpeg", ".bmp"})
-"""The file suffixes that release 0.1.0 treated as images. They are needed to recompute its data set hashes."""
+"""The suffixes of the files that `former_digest` covers."""
 
 Progress = Callable[[int], object]
 TrainingSplit = bool | None
@@ -99,7 +99,7 @@ class ImageLoader:
 
     @property
     def former_digest(self) -> str:
-        """The data set's digest as release 0.1.0 computed it, with duplicates included."""
+        """The data set's digest with duplicates included, as runs without file counts record it."""
         return self._former.hexdigest()
 
     @property

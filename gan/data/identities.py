@@ -17,19 +17,18 @@ from enum import StrEnum
 from pathlib import PurePosixPath
 from typing import Final
 
-from .celeba_identities import MAX_LIST_BYTES as MAX_LIST_BYTES  # noqa: PLC0414 - released under this path
 from .celeba_identities import read_identity_list
 from .csv_tables import Columns, CsvRow, first_line, read_table, split_cell_lines
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
 from .label_path_matching import (
     FILE_COLUMNS,
+    PERSON_COLUMNS,
     TableValues,
     match_each_alone,
     match_tables,
     names_any,
     values_by_file,
 )
-from .label_path_matching import PERSON_COLUMNS as PERSON_COLUMNS  # noqa: PLC0414 - released under this path
 from .list_files import File
 from .placeholder_names import is_placeholder
 from .reading_rules import LATEST_RULES, ReadingRules

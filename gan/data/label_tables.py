@@ -21,9 +21,8 @@ from facechain.gan.errors import DatasetError
 from facechain.system.files.text_tables import json_rows
 
 from .csv_tables import MAX_TABLE_BYTES, Columns, first_line, read_table, read_text, split_cell_lines
-from .identities import PERSON_COLUMNS
 from .ingest_statistics import IngestStatistics
-from .label_path_matching import FILE_COLUMNS, TableValues, match_tables
+from .label_path_matching import FILE_COLUMNS, PERSON_COLUMNS, TableValues, match_tables
 from .list_files import File
 
 MAX_COLUMNS: Final = 256

@@ -11,12 +11,13 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Final
 
-from facechain.gan.errors import DatasetError, ProducerError
+from facechain.gan.errors import DatasetError
 from facechain.gan.json_files import read_document
+from facechain.system.errors import ExplainedError
 
 DATASET_FILE: Final = "dataset.json"
 FILES: Final = "files"
-"""The key in `dataset.json` for the counts of used and skipped files. Release 0.1.0 did not write it."""
+"""The key in `dataset.json` for the counts of used and skipped files. A stored run may lack it."""
 READING_RULES: Final = "reading_rules"
 """The name under which the rules are recorded: within `FILES`, and in the details of the data set's stage."""
 
@@ -55,7 +56,7 @@ LATEST_RULES: Final = ReadingRules.SECOND
 def recorded_rules(run: Path) -> ReadingRules | None:
     """Return the rules of the training run in a folder, or None if the folder has no run's `dataset.json`."""
     known = {}
-    with suppress(OSError, ProducerError):  # a file of this name may be another program's
+    with suppress(OSError, ExplainedError):  # a file of this name may be another program's
         known = read_document(run / DATASET_FILE) or {}
     if "digest" not in known:
         return None

@@ -18,8 +18,8 @@ from typing import Final
 
 from facechain.consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
 from facechain.consensus.base.hashing import sha256
-from facechain.gan.errors import ProducerError
 from facechain.gan.json_files import read_document
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders
 
@@ -119,7 +119,7 @@ def _plain_digest(run: Path) -> str | None:
 
     The provenance records of a differentially private run contain only a salted hash of this digest.
     """
-    with suppress(OSError, KeyError, ProducerError):
+    with suppress(OSError, KeyError, ExplainedError):
         return str((read_document(run / DATASET_FILE) or {})["digest"])
     return None
 

@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Final, Self
 
-from facechain.gan.data.identities import PERSON_COLUMNS, normalise_name
+from facechain.gan.data.identities import normalise_name
+from facechain.gan.data.label_path_matching import PERSON_COLUMNS
 from facechain.gan.data.placeholder_names import is_placeholder
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import CLUSTER

@@ -9,18 +9,18 @@ from pathlib import PurePosixPath
 from facechain.consensus.audit.model_terms import CELEBA_TERMS
 from facechain.gan.data.csv_tables import read_text
 from facechain.gan.data.list_files import File
-from facechain.gan.errors import ProducerError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
 from facechain.gan.provenance_records import StageRecord, recorded_terms
 from facechain.media.dataset.batch_file import parse_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
+from facechain.system.errors import ExplainedError
 
 
 def terms_in(file: File) -> str | None:
     """Return the terms in a file that `produce`, `generate` or `fetch` wrote. Any other file gives None."""
     name = PurePosixPath(file.path).name
-    with suppress(ProducerError, KeyError, TypeError, ValueError, RecursionError):
+    with suppress(ExplainedError, KeyError, TypeError, ValueError, RecursionError):
         if name in {BATCH_FILE, STAGE_FILE}:
             stages = parse_batch_file(file.read(DOCUMENT_BYTES_MAX), file.path).stages
             return recorded_terms(tuple(map(StageRecord.from_json, stages)))

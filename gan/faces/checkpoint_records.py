@@ -21,11 +21,11 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.data_name import DataName
 from facechain.gan.data.reading_rules import ReadingRules, recorded_rules
 from facechain.gan.data.training_files import DATASET_FILE
-from facechain.gan.errors import ProducerError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
 from facechain.gan.model.checkpoints import GENERATOR_FILE, checkpoint_folder
 from facechain.gan.model.config import from_json
 from facechain.gan.provenance_records import StageRecord, make_details, make_record, training_record
+from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:
     from facechain.gan.model.checkpoints import LoadedGenerator
@@ -116,7 +116,7 @@ def _saved_digest(run: Path, images_seen: int) -> bytes | None:
 
 
 def _has_settings_of(run: Path, loaded: LoadedGenerator) -> bool:
-    with suppress(OSError, ValueError, ProducerError):  # a file of this name may be another program's
+    with suppress(OSError, ValueError, ExplainedError):  # a file of this name may be another program's
         return from_json(read_bounded(run / CONFIG_FILE, DOCUMENT_BYTES_MAX).decode()) == loaded.config
     return False
 
@@ -141,7 +141,7 @@ def _data_record(run: Path) -> tuple[StageRecord, ...]:
 
     The tuple is empty if the run's `dataset.json` is missing or damaged.
     """
-    with suppress(OSError, KeyError, ValueError, ProducerError):
+    with suppress(OSError, KeyError, ValueError, ExplainedError):
         known = read_document(run / DATASET_FILE) or {}
         facts, digest = {name: known[name] for name in _DATA_FACTS}, bytes.fromhex(str(known["digest"]))
         facts |= (recorded_rules(run) or ReadingRules.FIRST).stage_facts()

@@ -14,8 +14,7 @@ from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ConfigError
-
-from .generation import encode_png
+from facechain.media.pixels.png_encoding import encode_png
 
 HASH_DIGITS = 12
 """The fewest digits that `facechain audit` completes."""

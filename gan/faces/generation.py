@@ -28,7 +28,7 @@ from facechain.media.dataset.layout import MANIFEST_FILE
 from facechain.media.dataset.people import portrait_columns
 from facechain.media.dataset.table import FILE_NAME, write_metadata
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
-from facechain.media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - released under this path
+from facechain.media.pixels.png_encoding import encode_png
 from facechain.system.files.atomic_write import write_atomically
 from facechain.system.files.synced import make_folders, sync_files
 from facechain.system.resources import spare_memory_bytes, usable_cores
@@ -37,8 +37,7 @@ from facechain.system.workers.worker_calls import map_in_threads
 from .call_memory import calls_that_fit, measure_call
 from .image_workers import PIECE_PIXELS, open_workers
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
-from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - released under this path
-from .output_folder import kept_image, own_leftovers, present_images
+from .output_folder import MANIFEST_FORMAT, kept_image, own_leftovers, present_images
 from .portrait_options import PortraitOptions, portrait_codes
 
 if TYPE_CHECKING:
@@ -101,7 +100,7 @@ class Renderer:
             pixels.
         workers: the most parallel generator calls; by default one per processor. Fewer run if memory is short,
             and one on a GPU.
-        first_way: compute as earlier releases did, to reproduce their images (see `TorchRenderer`).
+        first_way: compute in the other way in which registered images were made (see `TorchRenderer`).
         portraits: the people and attributes to draw. Only a portrait generator takes these options.
     """
 

@@ -19,15 +19,13 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES
 from facechain.gan.data.reading_rules import LATEST_RULES, READING_RULES, ReadingRules, recorded_rules
-from facechain.gan.errors import CheckpointError, ProducerError
+from facechain.gan.errors import CheckpointError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
 from facechain.gan.provenance_records import (
     StageRecord,
-    make_details,
     make_record,
     read_stages,
     without_plain_digests,
-    write_stages,
 )
 from facechain.media.built_in_generators import (
     CELEBA_32,
@@ -35,6 +33,7 @@ from facechain.media.built_in_generators import (
 )
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import FILE_FORMAT
+from facechain.system.errors import ExplainedError
 
 from .onnx_generator import (
     EXPORT_ADVICE,
@@ -53,7 +52,6 @@ if TYPE_CHECKING:
 ASSETS = Path(__file__).parents[1] / "assets"
 EARLIER = ASSETS / "earlier"
 """Folder with the generators of earlier releases, named by hash, so that their images can still be reproduced."""
-MAX_EMBEDDED_BYTES = 16 * 2**20
 SAFETENSORS_FILE: Final = "generator.safetensors"
 DEFAULT_GENERATOR: Final = CELEBA_32.name
 BUILT_IN: Final = {generator.name: generator.file for generator in GENERATORS}
@@ -85,7 +83,7 @@ def records_of(loaded: AnyGenerator) -> tuple[StageRecord, ...]:
     from .checkpoint_records import records_of_checkpoint  # loads PyTorch
 
     if run != path.parent.resolve() and not _names(stages, loaded.digest):
-        with suppress(ProducerError, OSError):  # a file of this name may be another program's
+        with suppress(ExplainedError, OSError):  # a file of this name may be another program's
             stages = read_stages(run / STAGE_FILE)
     if not _names(stages, loaded.digest):
         stages = records_of_checkpoint(loaded, run, stages)
@@ -258,42 +256,3 @@ def _is_portrait_training_file(path: Path) -> bool:
         about = parse_json(header["__metadata__"][METADATA_KEY])
         return bool(about["config"]["generator"]["family"] == "portrait")
     return False
-
-
-def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord]) -> bytes:
-    """Copy the generator file `source` into `folder` in half precision, and return the copy's SHA-256.
-
-    This is the form in which the package ships a generator. Its provenance records, `stages`, are written
-    next to it, with the `training` record changed to name the copy.
-
-    Raises:
-        CheckpointError: the copy is larger than `MAX_EMBEDDED_BYTES`.
-    """
-    import torch
-
-    from facechain.gan.model.checkpoints import load_generator, save_generator
-
-    loaded = load_generator(source)
-    target = folder / SAFETENSORS_FILE
-    save_generator(
-        target,
-        loaded.module,
-        loaded.config,
-        images_seen=loaded.images_seen,
-        dtype=torch.float16,
-        ancestor=loaded.ancestor,
-    )
-    data = target.read_bytes()
-    if len(data) > MAX_EMBEDDED_BYTES:
-        target.unlink()
-        raise CheckpointError(f"{source} is too large to embed; the limit is {MAX_EMBEDDED_BYTES} bytes")
-    digest = hashlib.sha256(data).digest()
-    write_stages(folder, [_stored_in_half(record, digest) for record in stages])
-    return digest
-
-
-def _stored_in_half(record: StageRecord, digest: bytes) -> StageRecord:
-    if record.stage_type is not StageType.TRAINING:
-        return record
-    facts = {**dict(record.details), "storage": "float16"}
-    return dataclasses.replace(record, artifact=digest, details=make_details(facts))

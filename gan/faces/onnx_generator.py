@@ -25,18 +25,12 @@ from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, joined
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.data.identities import PeopleRule
-from facechain.gan.errors import (
-    CheckpointError,
-    ConfigError,
-    GpuFullError,
-    GpuUnavailableError,
-    ProducerError,
-    check_range,
-)
+from facechain.gan.errors import CheckpointError, ConfigError, GpuFullError, GpuUnavailableError, check_range
 from facechain.gan.model import portrait_code
 from facechain.gan.model.latents import latent_batch
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
 from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
+from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
 from facechain.system.resources import resident_bytes
 
@@ -129,7 +123,7 @@ class OnnxRenderer:
         if device != "cpu":
             try:
                 self._network, kind = _on_gpu(generator, micro_batch), "cuda"
-            except (ValueError, MemoryError, ProducerError) as error:
+            except (ValueError, MemoryError, ExplainedError) as error:
                 refusal = _gpu_refusal(error)
                 if device != "auto":
                     raise refusal from error
@@ -144,7 +138,7 @@ class OnnxRenderer:
         generator = self._generator
         try:
             images = _run(self._network, latents, generator.path, one_by_one=self.is_one_by_one)
-        except ProducerError as error:
+        except ExplainedError as error:
             if self.facts["device"] != "cpu" and _is_gpu_failure(error.__cause__):
                 raise _gpu_refusal(error) from error
             raise
@@ -165,7 +159,7 @@ class OnnxRenderer:
 def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator:
     """Read and check an ONNX generator.
 
-    With `any_range`, its values need not span [-1, 1]. Release 0.5.0 registered images of such generators, and
+    With `any_range`, its values need not span [-1, 1]. Some registered images come from such generators, and
     auditors must still be able to regenerate them.
 
     Raises:
@@ -343,9 +337,9 @@ def _gpu_refusal(error: BaseException) -> ConfigError:
 
     It is a `GpuUnavailableError`, unless trying again is of no use with these packages and this generator.
     """
-    if isinstance(error, ProducerError) and error.__cause__ and _is_gpu_failure(error.__cause__):
+    if isinstance(error, ExplainedError) and error.__cause__ and _is_gpu_failure(error.__cause__):
         error = error.__cause__  # the generator's file is not at fault
-    reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
+    reason = " ".join((error.message if isinstance(error, ExplainedError) else str(error)).split())
     remedy, may_pass = None, False
     if sign := next((sign for sign in _CUDA_TOO_NEW if sign in reason), None):
         reason, advice = _CUDA_TOO_NEW[sign]

@@ -2,7 +2,7 @@
 
 A script may repeat its command, or move the images away and generate others into the same folder. The manifest, the
 table, the terms and the stage file of the earlier run are then replaced, unless the user has changed them. `stage.json` records the hashes of all but
-the terms for that purpose. Files without such a record, as earlier releases left them, are recognised by their exact layout.
+the terms for that purpose. Files without such a record are recognised by their exact layout.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import numpy as np
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.errors import ConfigError
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import FORMAT as STAGES_FORMAT
 from facechain.gan.provenance_records import StageRecord
@@ -32,6 +32,7 @@ from facechain.media.pixels.limits import ImageRejected
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_encoding import encode_png
 from facechain.media.portraits.options import ATTRIBUTES
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.cut_short import is_cut_short
 
@@ -43,7 +44,7 @@ HASHES_FIELD: Final = "written_sha256"
 _log = logging.getLogger(__name__)
 
 _IMAGE_NAME: Final = re.compile(r"([0-9]{8}|[1-9][0-9]{8,})\.png")
-_DAMAGE: Final = (OSError, ProducerError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
+_DAMAGE: Final = (OSError, ExplainedError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
 
 def present_images(out: Path, indices: range) -> list[int]:

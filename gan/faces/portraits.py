@@ -13,7 +13,7 @@ from facechain.consensus.latent_vectors import MAX_INDEX, SEED_BYTES
 from facechain.gan.errors import ConfigError, check_range
 from facechain.gan.model.latents import parse_seed
 from facechain.media.dataset.people import portrait_columns
-from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
+from facechain.media.pixels.copies import CopyOptions, make_copy
 from facechain.media.portraits.options import PortraitOptions
 from facechain.media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
 from facechain.media.regeneration import render_portrait
@@ -41,8 +41,6 @@ class Portraits:
     Raises:
         ConfigError: an argument is unknown or out of range.
     """
-
-    _copies = UNCHANGED  # for an object that was pickled without it
 
     def __init__(
         self,

@@ -226,7 +226,7 @@ def _renderers(image: RegisteredImage, path: Path, device: str) -> Iterator[Rend
             break
     if (
         device == "auto" and renderer.facts["device"] != "cpu"
-    ):  # up to 0.4.0, Ray's CPUs were recorded as `cuda`
+    ):  # some records say `cuda` for images that Ray's CPUs made
         yield from _renderers(image, path, "cpu")
 
 
@@ -237,7 +237,7 @@ def _hash_of(pixels: Pixels) -> bytes:
 def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:
     """Yield watermarked copies of `image`, one for each kind of watermark that it may have been registered with.
 
-    The kinds are facechain's own, at each strength and as release 0.3.0 embedded it, and TrustMark if its
+    The kinds are facechain's own, at each strength and as `embedding_v1` embeds it, and TrustMark if its
     models are available. `code` is the payload to embed.
     """
     for strength in WatermarkStrength:

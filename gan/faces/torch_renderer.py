@@ -16,8 +16,8 @@ from facechain.gan.model.matrix_convolutions import use_fast_cpu_layers
 class TorchRenderer:
     """Turns latent vectors into images with PyTorch, in float32 on `threads` threads.
 
-    With `first_way`, it computes as earlier releases did: without the faster convolutions on a CPU (0.1.0), and
-    with PyTorch's default of TF32 on a GPU (up to 0.4.0).
+    With `first_way`, it computes as some registered images were made: without the faster convolutions on a CPU, and
+    with PyTorch's default of TF32 on a GPU.
     """
 
     def __init__(

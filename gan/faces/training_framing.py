@@ -33,7 +33,7 @@ from .onnx_generator import OnnxGenerator
 CROP_KEY: Final = "training_crop"
 """The entry of an ONNX file's metadata that has the `SquareCrop` of its training images."""
 LABELS_FILE: Final = Path("operator-only", "portrait-labels.npz")
-"""The labels in a run folder. They are the only record of the framing of a run by release 0.5.0."""
+"""The labels in a run folder. Some runs have no other record of their framing."""
 
 
 def training_crop(generator: object) -> SquareCrop | None:

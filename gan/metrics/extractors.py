@@ -51,11 +51,8 @@ INCEPTION_RESIZER = "tensorflow1-bilinear-299"
 INCEPTION_BATCH = 32
 DLIB_SIDE = face_embedding.SIDE
 DLIB_RESIZER = "pillow-bicubic-150"
-DLIB_BATCH = 8
-"""Number of images per forward pass for three networks: dlib's face recognition, ResNet-18 and DINOv2.
-
-The constant's name mentions only dlib, and is kept for compatibility.
-"""
+CPU_BATCH = 8
+"""Number of images per forward pass on a CPU for dlib's face recognition, ResNet-18 and DINOv2."""
 
 Floats = NDArray[np.float64]
 OnImages = Callable[[int], object]
@@ -155,7 +152,7 @@ class TorchvisionInceptionV3:
     """Inception-v3 with torchvision's weights, which outputs 2048 features and 1000 class logits.
 
     Raises:
-        ProducerError: see `open_inception`.
+        ExplainedError: see `open_inception`.
     """
 
     name = "inception_torchvision"
@@ -202,7 +199,7 @@ class ResNet18:
     No training preset uses this network, so it is an independent judge of a generator.
 
     Raises:
-        ProducerError: see `open_resnet_weights`.
+        ExplainedError: see `open_resnet_weights`.
     """
 
     name = RESNET18
@@ -232,7 +229,7 @@ class Dinov2Small:
     Training never uses this network, so it is an independent judge of a generator.
 
     Raises:
-        ProducerError: see `open_dinov2`.
+        ExplainedError: see `open_dinov2`.
     """
 
     name = DINOV2
@@ -275,7 +272,7 @@ def _enlarged_features(
     on_images: OnImages,
 ) -> Features:
     """Resize images to `side` pixels, scale their values to [0, 1], and return the features that `network` computes."""
-    batches, size = [], DLIB_BATCH if device == CPU else GPU_BATCH
+    batches, size = [], CPU_BATCH if device == CPU else GPU_BATCH
     for start in range(0, len(images), size):
         large = [
             np.asarray(Image.fromarray(image).resize((side, side), Image.Resampling.BICUBIC))

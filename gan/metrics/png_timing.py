@@ -13,9 +13,10 @@ from typing import TypeVar
 
 from facechain.consensus.image_records import Record, Records
 from facechain.gan.data.datasets import Pixels
-from facechain.gan.faces.generation import describe_object, encode_png
+from facechain.gan.faces.generation import describe_object
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
+from facechain.media.pixels.png_encoding import encode_png
 
 Result = TypeVar("Result")
 

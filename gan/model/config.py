@@ -430,12 +430,12 @@ def to_json(config: TrainingConfig) -> str:
     """Serialise a configuration as one line of JSON with sorted keys."""
     fields = dataclasses.asdict(config)
     if config.people is PeopleRule.TABLES_OR_GUESS:
-        del fields["people"]  # earlier releases refuse a generator whose configuration has this field
+        del fields["people"]  # the stored form of this rule, which a generator's hash covers
     return json.dumps(fields, sort_keys=True)
 
 
 def from_json(text: str) -> TrainingConfig:
-    """Parse the output of `to_json`. Fields with a default may be missing, as in files of older releases.
+    """Parse the output of `to_json`. Fields with a default may be missing.
 
     Unknown fields and missing ones without a default raise `ConfigError`.
     """

@@ -75,7 +75,7 @@ class PortraitLabels:
     embeddings: Floats
     """dlib's embedding of each face (N, 128)."""
     is_cut_from_files: bool = True
-    """False for a run of release 0.5.0, which shrank each photograph to 128 pixels before it cut out the face."""
+    """False for a run that shrank each photograph to 128 pixels before it cut out the face."""
 
     @property
     def crop(self) -> SquareCrop:

@@ -16,8 +16,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from facechain.gan.data.datasets import HALF_RANGE, FaceSet, Pixels, split_by_identity
-from facechain.gan.data.datasets import people_of as people_of  # noqa: PLC0414 - released under this path
+from facechain.gan.data.datasets import HALF_RANGE, FaceSet, Pixels, people_of, split_by_identity
 from facechain.gan.device import Device
 from facechain.gan.errors import PrivacyError
 

@@ -14,8 +14,8 @@ from PIL import Image, ImageDraw, ImageFont
 
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
-from facechain.gan.faces.generation import encode_png
 from facechain.media.files.file_origin import WARNING_RED
+from facechain.media.pixels.png_encoding import encode_png
 from facechain.system.files.atomic_write import write_file
 
 FOLDER: Final = "operator-only"

@@ -343,7 +343,7 @@ def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) ->
 def _check_data(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
     """Raise `PrivacyError` unless `faces` is the run's data set, and the run really left out its held-out faces.
 
-    Release 0.1.0 could split a data set wrongly. Attacks on such a run would give misleading results.
+    A run that records no file counts may have split its data set wrongly. Attacks on such a run would give misleading results.
     """
     if (fault := describe_split_fault(about, faces)) is not None:
         guarantee = _guarantee(read_stages(folder / STAGE_FILE))
@@ -458,7 +458,7 @@ def _record(
         facts["figures"] = "measured on training faces without noise: outside of the guarantee"
     facts |= _attack_facts(attacks)
     name = f"differential privacy, ε = {guarantee['dp_epsilon']}" if guarantee else NO_GUARANTEE
-    if COMPARISON in facts:  # cards and earlier releases show the name, but not that detail
+    if COMPARISON in facts:  # cards show the name, but not that detail
         name += f" ({UNRELIABLE} comparison of faces)"
     return make_record(StageType.PRIVACY, name, facts, source=find_label(stages, StageType.TRAINING))
 

@@ -16,6 +16,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ReportError
 from facechain.gan.expression.distribution import Distribution
+from facechain.gan.faces.checkpoint_records import CONFIG_FILE
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import ASSETS, open_generator, run_folder
@@ -25,7 +26,6 @@ from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
 from facechain.gan.provenance_records import StageRecord, read_stages, without_plain_digests
 from facechain.gan.training.train_generator import (
-    CONFIG_FILE,
     DATASET_FILE,
     LOSSES_FILE,
     SAMPLE_COLUMNS,
@@ -393,7 +393,7 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
             ),
             "sizes": (clusters / HISTOGRAM_FILE, "cluster sizes"),
         }
-        # An earlier release drew every cluster, so its sheet may be too large to embed in a page.
+        # A stored sheet may show every cluster, and so be too large to embed in a page.
         if (medoids := clusters / MEDOIDS_FILE).is_file() and medoids.stat().st_size <= PNG_BYTES_MAX:
             wanted["medoids"] = (medoids, "the face nearest to each centroid, which represents its cluster")
     from_files = {

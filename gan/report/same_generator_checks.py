@@ -28,7 +28,7 @@ from facechain.media.dataset.layout import STAGE_FILE
 MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
 """The discriminator metrics for which an evaluation must give a confidence interval.
 
-Evaluations written by earlier releases lack the intervals.
+A stored evaluation may lack the intervals.
 """
 
 

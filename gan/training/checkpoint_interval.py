@@ -22,7 +22,7 @@ def save_checkpoint_interval(run: Path, images: int) -> None:
 
 
 def read_checkpoint_interval(run: Path) -> int | None:
-    """Return the number of images between a run's checkpoints, or None if an earlier release did not save it.
+    """Return the number of images between a run's checkpoints, or None if the run does not record it.
 
     Raises:
         ConfigError: the file has another format or no valid number.

@@ -8,11 +8,12 @@ from pathlib import Path
 
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.errors import ConfigError, PrivacyError
+from facechain.gan.faces.checkpoint_records import CONFIG_FILE
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.config import PrivacyConfig, TrainingConfig, from_json, override
 
-from .train_generator import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+from .train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

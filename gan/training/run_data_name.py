@@ -9,11 +9,11 @@ from pathlib import Path
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.data_name import DataName
 from facechain.gan.data.reading_rules import DATASET_FILE
-from facechain.gan.errors import ProducerError
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import StageRecord, make_details, read_stages, write_stages
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import NAME_KIND
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 
 
@@ -39,6 +39,6 @@ def rename_data(run: Path, name: DataName) -> None:
 
 
 def _stages(run: Path) -> tuple[StageRecord, ...]:
-    with suppress(ProducerError):  # a damaged file is replaced when the run ends
+    with suppress(ExplainedError):  # a damaged file is replaced when the run ends
         return read_stages(run / STAGE_FILE)
     return ()

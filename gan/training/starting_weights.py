@@ -18,9 +18,8 @@ import torch
 from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - released under this path
-from facechain.gan.data.training_files import LIST_FILE, count_trained_on
-from facechain.gan.errors import ConfigError, PrivacyError, ProducerError
+from facechain.gan.data.training_files import DATASET_FILE, LIST_FILE, count_trained_on
+from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.load_generator import (
     BUILT_IN,
     DEFAULT_GENERATOR,
@@ -43,6 +42,7 @@ from facechain.gan.model.portrait_file import load_portrait_weights
 from facechain.gan.provenance_records import read_stages
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 
 EMBEDDED = "embedded"
@@ -210,7 +210,7 @@ def kept_ancestor(run: Path, config: TrainingConfig) -> str | None:
 
 def _ancestor_of(generator: LoadedGenerator) -> str | None:
     folder, found = run_folder(generator.path), built_in_ancestor(generator)
-    with suppress(ProducerError, OSError):  # a file of this name may be another program's
+    with suppress(ExplainedError, OSError):  # a file of this name may be another program's
         for stage in read_stages(folder / STAGE_FILE):
             if stage.artifact == generator.digest:
                 found = found or trained_from(stage.artifact.hex(), dict(stage.details))

@@ -42,11 +42,11 @@ from facechain.gan.data.decode_image import RESIZER
 from facechain.gan.data.identities import PeopleRule, PeopleSource
 from facechain.gan.data.person_folders import check_folders_are_people
 from facechain.gan.data.reading_rules import READING_RULES
+from facechain.gan.data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
 from facechain.gan.data.training_files import write_training_list
 from facechain.gan.device import Device
-from facechain.gan.errors import ConfigError, PrivacyError, ProducerError
-from facechain.gan.faces.checkpoint_records import CONFIG_FILE as CONFIG_FILE  # noqa: PLC0414 - released under this path
-from facechain.gan.faces.checkpoint_records import model_name
+from facechain.gan.errors import ConfigError, PrivacyError
+from facechain.gan.faces.checkpoint_records import CONFIG_FILE, model_name
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
@@ -78,6 +78,7 @@ from facechain.gan.training.dp.person_guarantee import (
 )
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.synced import make_folders, sync_files
 
@@ -88,7 +89,6 @@ from .loop import Tick, train
 from .moment_matching import MatchingTrainer
 from .run_data_name import rename_data, stored_data_name
 from .run_verdict import RunVerdict
-from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
 from .starting_weights import StartingWeights, keep_ancestor, kept_ancestor
 from .step import Trainer
 from .tensorboard_log import FOLDER as EVENTS
@@ -180,7 +180,7 @@ class TrainingRun:
         config = replace(config, people=self._people_rule(config, faces, resume=newest is not None))
         if (
             newest is not None and config.privacy.active
-        ):  # up to release 0.11.0, it kept the preset's initialisation
+        ):  # a stored private run may have the preset's initialisation
             saved = (read_document(folder / CONFIG_FILE) or {}).get("discriminator", {})
             config = with_init(config, Init(saved.get("init", config.discriminator.init)))
         self._as_read, self._faces = faces, faces.named_by(config.people)
@@ -486,7 +486,7 @@ class TrainingRun:
 
     def _measurements(self, stages: tuple[StageRecord, ...]) -> tuple[StageRecord, ...]:
         """Return the records that followed `stages` for the very same generator, such as a finished run's evaluation."""
-        with suppress(ProducerError):  # a damaged file is replaced
+        with suppress(ExplainedError):  # a damaged file is replaced
             saved = read_stages(self.folder / STAGE_FILE)
             own, later = saved[: len(stages)], saved[len(stages) :]
             if [(item.label, item.artifact) for item in own] == [

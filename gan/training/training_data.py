@@ -15,12 +15,12 @@ from facechain.consensus.audit.privacy_claims import WITHHELD, data_commitment
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet
 from facechain.gan.data.training_files import DATASET_FILE, count_trained_on
-from facechain.gan.errors import ProducerError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import records_of, run_folder
 from facechain.gan.faces.onnx_generator import OnnxGenerator
 from facechain.gan.json_files import read_document
 from facechain.gan.training.dp.secret_noise import SecretFolder
+from facechain.system.errors import ExplainedError
 
 SALTED: Final = "salted "
 """Precedes the hex digits of a commitment that no data set stage has, so that it is not taken for a plain digest."""
@@ -51,7 +51,7 @@ class TrainingData:
         )
         known = {}
         if is_private:
-            with suppress(OSError, ProducerError):  # a file of this name may be another program's
+            with suppress(OSError, ExplainedError):  # a file of this name may be another program's
                 known = read_document(run / DATASET_FILE) or {}
         share = details.get("heldout_share", known.get("heldout_share"))
         return cls(

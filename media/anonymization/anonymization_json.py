@@ -101,7 +101,7 @@ class ResultEntry:
     dropped: tuple[Box, ...] = ()
     """The boxes of the detections that stay visible: those that a person declared to be no face, and `undecided`."""
     undecided: tuple[Box, ...] = ()
-    """The detections that an earlier release left visible without a record. They were either dropped or missed."""
+    """The detections that were left visible without a record. They were either dropped or missed."""
     chosen: tuple[tuple[Box, str], ...] = ()
     """Those of the hidden boxes that a decision asked for, each with its action. A result that is made again keeps them."""
     uncovered: tuple[Box, ...] = ()
@@ -120,7 +120,7 @@ class ResultEntry:
     is_unedited: bool | None = None
     """Whether it is certain that no correction has taken over another program's changes to the pixels.
 
-    None in an entry of 0.4.0 or 0.5.0, until a run with its photograph completes it.
+    None in an entry that does not record this, until a run with its photograph completes it.
     """
 
     @property
@@ -269,8 +269,7 @@ class AnonymizationRecord:
 
     def encode(self) -> bytes:
         """Return the content of `anonymization.json`, in version 2 of its format."""
-        # Release 0.3.0 recognises a folder of results by the text FORMAT_1. Without it, it would publish them.
-        content = {"format": FORMAT, "extends": FORMAT_1, **_method_json(self.method)}
+        content = {"format": FORMAT, **_method_json(self.method)}
         if self.stand_in_sets:
             content["stand_in_sets"] = [
                 [file.hex() for file in files] for files in self.stand_in_sets.values()
@@ -338,7 +337,9 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
     replaced, filled, from_stand_ins, covered, kept, dropped, uncovered = (
         tuple(map(_box, boxes)) for boxes in (item["replaced"], item["filled"], *optional)
     )
-    unedited = item.get("unedited") if "checked" in item else True  # 0.3.0 had no corrections
+    unedited = (
+        item.get("unedited") if "checked" in item else True
+    )  # an entry without `checked` cannot have corrections
     return ResultEntry(
         file_hash=_digest(item["sha256"]),
         width=int(item["width"]),

@@ -79,7 +79,7 @@ class AnonymizedFile:
     Only `replace`, `cover`, `keep_credit`, `max_size` and `quality` are compared.
     """
     dropped: tuple[Box, ...] = ()
-    """The boxes of the detections that stay visible because a reviewer declared them to be no face, or an earlier release left them."""
+    """The boxes of the detections that stay visible because a reviewer declared them to be no face, or for a reason that is not recorded."""
     is_changed: bool = False
     """True if another program has changed the file. If that has brought hidden faces back, `faces` is empty."""
     suggestions: int | None = field(default=None, compare=False)

@@ -533,8 +533,8 @@ def _restored(
 ) -> tuple[BareImage, bool]:
     """Return a recorded result without the losses of its encoding, and whether it is certainly unedited.
 
-    Otherwise it stays as it is, because the original would bring back what a person has painted over. The result
-    of an earlier release is proven unedited if it can be made again byte for byte.
+    Otherwise it stays as it is, because the original would bring back what a person has painted over. A result
+    whose entry does not say so is proven unedited if it can be made again byte for byte.
     """
     is_unedited = bool(state.entry.is_unedited)
     if not result.is_lossy:

@@ -131,7 +131,7 @@ def shows_original(original: BareImage, written: BareImage, box: Box, *, is_rect
 
 
 def _decodings(photograph: bytes) -> list[BareImage]:
-    """Decode a photograph in each way that its result may have. Up to 0.4.0, HDR and wide gamuts were not converted."""
+    """Decode a photograph in each way that its result may have. Some stored results have unconverted HDR or wide gamuts."""
     image = read_bare(photograph)
     return [image, read_bare(photograph, applies_colour_codes=False)] if image.has_colour_codes else [image]
 

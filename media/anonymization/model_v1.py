@@ -1,4 +1,4 @@
-"""Runs face replacement models in the older format 1, which release 0.3.0 shipped and trained.
+"""Runs face replacement models in format 1.
 
 Such a model paints a new face into a 64 x 64 crop of the photograph, without enlarging it. It sees the pixels
 around the *mask*, the area that it replaces. It cannot paint children or faces in profile.

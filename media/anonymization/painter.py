@@ -3,7 +3,7 @@
 The painting network never sees the real face. It gets only ten rounded "steering values", such as pose and
 skin colour, which `describe` estimates. In blind mode, even those are guessed from the face's surroundings.
 
-`model_v2` runs models in the current file format, and `model_v1` those in the format of release 0.3.0.
+`model_v2` runs models in the current file format, and `model_v1` those in format 1.
 """
 
 from __future__ import annotations

@@ -43,8 +43,15 @@ from facechain.media.faces.new_face_checks import Network, find_flaw, looks_blur
 
 from .age_checks import AGE_RAISES, asks_for_child, is_age_in_doubt, looks_like_child
 from .background_fill import filler
-from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea, oval_size_around
-from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
+from .face_covers import (
+    DOUBTFUL_OVAL_SIZE,
+    FILL,
+    FITTED_OVAL_SIZE,
+    OVAL_SIZE,
+    Cover,
+    CoverArea,
+    oval_size_around,
+)
 from .painter import FacePainter
 
 if TYPE_CHECKING:

@@ -32,7 +32,7 @@ PACKED_BYTES: Final = HASH_BYTES + 8
 ATTACHMENTS_RECORD: Final = 9_999_999
 """The record position that stands for a batch's attachments in an erasure request.
 
-No image has this position, so older nodes erase nothing when they see it.
+No image has this position.
 """
 
 _READ_BYTES: Final = 2**18

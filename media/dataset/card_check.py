@@ -334,11 +334,11 @@ def _compile(parts: Sequence[str]) -> re.Pattern[str]:
 
 
 def _changed_terms(header: Mapping[Any, Any], terms: Collection[str | None]) -> str | None:
-    """Cards of release 0.5.0 name no licence, so only one that is stated can differ."""
+    """A card may name no licence, so only one that is stated can differ."""
     stated = [header[key] for key in ("license", "license_name", "license_link") if header.get(key)]
     names = [str(name) for item in stated for name in (item if isinstance(item, list) else [item])]
     expected = {license_of(item) for item in terms}
-    # Cards up to release 0.8.0 lack the credit that a model inherits from `portraits`.
+    # A stored card may lack the credit that a model inherits from `portraits`.
     expected |= {license_of(without_inherited_credit(item)) for item in terms}
     if not terms or {name.lower() for name in names} <= expected | (
         {"other"} if len(set(terms)) > 1 else set()

@@ -10,9 +10,9 @@ from facechain.consensus.image_records import NO_CLUSTER
 from facechain.media.portraits.options import PortraitOptions
 from facechain.system.errors import ConfigError
 
+from .attachments import RecordedFile
 from .label_digest import DIGEST_DETAIL, committed_columns
 from .people import portrait_columns
-from .published_labels import RecordedFile
 from .table import CLUSTER
 
 if TYPE_CHECKING:

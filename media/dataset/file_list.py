@@ -27,7 +27,7 @@ Place = TypeVar("Place", str, int)
 
 FORMAT: Final = "facechain-file-list-1"
 FORMAT_WITH_SHARDS: Final = "facechain-file-list-2"
-"""The format of a list with shards. Other lists keep the older format, which earlier releases read."""
+"""The format of a list with shards."""
 FILES_MAX: Final = 2**21
 """The maximum number of files in a list. It allows a full batch of images with one attachment each."""
 LIST_BYTES_MAX: Final = 2**29

@@ -1,6 +1,6 @@
 """Recognises a produced batch folder with empty or short files, without reading its images.
 
-Releases up to 0.8.0 did not sync these folders, so a power cut could damage them. `facechain produce` repairs them.
+Some stored folders were never synced, so a power cut may have damaged them. `facechain produce` repairs them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Writes and reads the link to a batch, which is the address of its page in a node's explorer.
 
 A link has all that is needed to fetch and audit the batch: a node, the batch's id and the network's id.
-It may also name mirrors. They follow a `#`, which browsers do not send and earlier releases ignore. In a
+It may also name mirrors. They follow a `#`, which browsers do not send. In a
 citation they follow a `&`, because LaTeX stops at a `#`.
 
 Source: ``docs/formats.md``, section "Link".

@@ -1,8 +1,7 @@
 """Finds the names in a model's records that were taken from a local path, so that none reaches the chain unnoticed.
 
-Two kinds of record have such a name. A generator's file without records is named after that file. And the training
-runs of releases up to 0.14.0 named their data after its folder or archive. Later runs say in the record whether the
-name is neutral or was chosen.
+Two kinds of record have such a name. A generator's file without records is named after that file. And a training
+record names its data after the folder or archive, unless it says that the name is neutral or was chosen.
 """
 
 from __future__ import annotations

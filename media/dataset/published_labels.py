@@ -18,7 +18,7 @@ from typing import Final, Self
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.system.errors import FileRejected
 
-from .attachments import RecordedFile as RecordedFile  # noqa: PLC0414 - released here
+from .attachments import RecordedFile
 from .layout import PUBLISHED_LABELS_FILE
 from .table import TABLE_BYTES_MAX
 

@@ -20,11 +20,7 @@ from .table import read_text
 
 FORMAT: Final = "facechain-registration-1"
 FORMAT_WITH_SHARDS: Final = "facechain-registration-shards-1"
-"""The format of the registration file of a folder with shards. Its fields are those of `FORMAT`.
-
-Release 0.9.0 does not know this format and asks for an update. It would otherwise fail the folder's audit
-because of the file list.
-"""
+"""The format of the registration file of a folder with shards. Its fields are those of `FORMAT`."""
 FILE_BYTES_MAX: Final = 2**23
 
 
@@ -41,7 +37,7 @@ class FolderRegistration:
     terms: str | None = None
     """The terms of use, in a fetched folder. A produced one has them in its stage records."""
     writer: str | None = None
-    """The version of the texts that `fetch` wrote. Releases up to 0.7.0 name none."""
+    """The version of the texts that `fetch` wrote. A stored file may name none."""
     link: str | None = None
     """The link from which the folder was fetched. Use it only through `checked_link`."""
     has_shards: bool = False

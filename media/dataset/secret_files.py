@@ -1,7 +1,7 @@
 """Recognises the files that facechain writes as secret, so that none is published by mistake.
 
 A file is known by its content, so renaming or moving it changes nothing, and a user's file of the same name passes.
-A few have no format of their own, or had none up to release 0.10.0. They are known by their form together with their
+A few have no format of their own, or may be stored without it. They are known by their form together with their
 place, or with the record of their folder, or by comparison with the data directory.
 `attachment_contents` unpacks archives for this check, and finds private keys.
 

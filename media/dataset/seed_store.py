@@ -124,10 +124,7 @@ class SeedStore:
                 with path.open("a", encoding="ascii") as file:
                     if path.read_bytes()[-1:] not in {b"", b"\n"}:  # a power cut tore the last line
                         file.write("\n")
-                    stored = {name: value for name, value in asdict(use).items() if name != "sampling"}
-                    file.write(json.dumps(stored) + "\n")
-                    if use.sampling is not None:  # in a line of its own, which earlier releases skip
-                        file.write(json.dumps(asdict(use)) + "\n")
+                    file.write(json.dumps(asdict(use)) + "\n")
             sync_files([path])
 
     def uses(self, seed: bytes) -> list[SeedUse]:

@@ -44,11 +44,6 @@ def read_units(value: bytes) -> tuple[bytes, ...]:
     return tuple(head + body for head, body in _units(value) if len(body) == BODY_BYTES)
 
 
-def read_image_codes(value: bytes) -> tuple[bytes, ...]:
-    """Return the perceptual image hashes (32 bytes each, without header) in a concatenation of ISCC fingerprints."""
-    return tuple(unit[UNIT_HEAD_BYTES:] for unit in read_units(value) if unit.startswith(IMAGE_CODE))
-
-
 def is_searchable(unit: bytes) -> bool:
     """Return whether the ISCC fingerprint `unit` has a supported type and is distinctive enough to search by."""
     return unit.startswith((IMAGE_CODE, DATA_CODE, INSTANCE_CODE)) and not is_featureless(unit)

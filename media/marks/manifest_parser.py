@@ -34,8 +34,6 @@ from facechain.media.formats.chunks import (
 from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
 from facechain.media.metadata.tiff import C2PA_TAG, Tiff
 
-from .iscc_parser import read_image_codes
-
 FINGERPRINT: Final = "io.iscc.v0"
 """The name by which a C2PA manifest identifies the image fingerprint algorithm ISCC (ISO 24138)."""
 
@@ -86,12 +84,6 @@ class Manifest:
     """How the image was made according to the manifest, as URIs from IPTC's Digital Source Type vocabulary."""
     bindings: tuple[tuple[str, bytes], ...] = ()
     """The image fingerprints and watermark codes that the manifest lists, each as (algorithm name, value)."""
-
-    @property
-    def image_codes(self) -> tuple[bytes, ...]:
-        """The perceptual hashes that the manifest lists for the image. Each is a 32-byte ISCC code (ISO 24138)."""
-        values = (value for algorithm, value in self.bindings if algorithm == FINGERPRINT)
-        return tuple(code for value in values for code in read_image_codes(value))
 
 
 def find_store(data: bytes) -> bytes | None:

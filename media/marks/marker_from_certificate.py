@@ -7,9 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.media.marks.signatures.certificate_files import FILE_BYTES_MAX as FILE_BYTES_MAX  # noqa: PLC0414 - a released name
-from facechain.media.marks.signatures.certificate_files import CertificateFiles
-from facechain.media.marks.signatures.certificate_files import read_pem as read_pem  # noqa: PLC0414 - released under this path
+from facechain.media.marks.signatures.certificate_files import CertificateFiles, read_pem
 
 if TYPE_CHECKING:
     from facechain.media.watermark.interface import Watermarks

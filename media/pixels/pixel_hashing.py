@@ -156,7 +156,7 @@ def is_known_by_file(data: bytes) -> bool:
     """Return whether an image must be identified by the hash of its file, because its pixel hash is not reproducible.
 
     That is true of lossy formats, for which decoders give slightly different pixels. It is also true of a
-    2-bit or 4-bit grey PNG with a transparent colour. Release 0.2.0 hashed such files as if they were opaque.
+    2-bit or 4-bit grey PNG with a transparent colour. Some registrations hash such a file as if it were opaque.
     """
     if data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2] in {b"\2\0", b"\4\0"}:
         return any(chunk.name == b"tRNS" for chunk in png_chunks(data))

@@ -29,7 +29,7 @@ class AuditedImage:
     is_lossy: bool = False
     """Whether to search for the image by its file's hash too, because its pixel hash may not be reproducible.
 
-    Other decoders, or earlier releases of facechain, may get slightly different pixels from such a file.
+    Other decoders may get slightly different pixels from such a file.
     """
     pixels: Pixels | None = field(default=None, repr=False, compare=False)
     data: bytes = field(default=b"", repr=False, compare=False)

@@ -51,7 +51,7 @@ SIGNED_KEYS: Final = (
 )
 """The keys of a detection's JSON that the signature covers. None holds a float, whose formatting could vary."""
 LATER_SIGNED_KEYS: Final = ("part", "other_watermarks")
-"""Further keys that the signature covers. Results of release 0.4.0 lack them."""
+"""Further keys that the signature covers. A stored result may lack them."""
 FILE_BYTES_MAX: Final = 2**23
 CERTIFICATES_MAX: Final = 16
 MEANING: Final = (

@@ -1,4 +1,4 @@
-"""Embeds the watermark as release 0.3.0 did, so that faces which it registered can be reproduced exactly.
+"""Embeds the watermark by the first method, so that faces registered with it can be reproduced exactly.
 
 New images are watermarked by `embedding`. Both methods write the same pattern, with different strengths.
 """
@@ -102,7 +102,7 @@ Numbers = NDArray[np.float32]
 
 
 def embed_v1(image: Image.Image, code: bytes) -> Image.Image:
-    """Return a Pillow RGB image with the 8-byte `code` embedded as release 0.3.0 did. It is not read back."""
+    """Return a Pillow RGB image with the 8-byte `code` embedded by the first method. It is not read back."""
     change = _change(_choose_mark(image.convert("L"), code), image.size)
     return ImageChops.add(image, Image.merge("RGB", (change,) * 3), 1, -128)
 

@@ -104,7 +104,7 @@ def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result 
 
     `pixels` is the decoded file `data`. For a PNG or WebP, decoding ignores any rotation that the EXIF asks
     for. The watermark is embedded in the rotated image, so that is tried first. `pixels` is tried next,
-    because earlier releases watermarked the unrotated image.
+    because some files have the watermark in the unrotated image.
     """
     displayed = decode_if_rotated(data)
     return (None if displayed is None else reader(displayed)) or reader(pixels)

@@ -72,10 +72,6 @@ class Numbering:
     The paths are relative to the folder, with `/` as the separator.
     """
 
-    def including(self, names: Iterable[str]) -> Self:
-        """Return a copy in which each image path in `names` has a watermark number. Existing numbers are kept."""
-        return self.renumbering(name for name in names if name not in self.numbers)
-
     def renumbering(self, names: Iterable[str]) -> Self:
         """Return a copy in which each image path in `names` gets an unused watermark number, replacing any old one."""
         following = max(self.numbers.values(), default=-1) + 1

@@ -10,8 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.batch_evidence import image_stems
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.people import PERSON, PERSON_ID
-from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
+from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.table import encode_rows
 from facechain.media.dataset.table_summary import summarize_table
 from facechain.node.api.base.chain_snapshot import ChainSnapshot

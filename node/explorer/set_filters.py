@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.media.dataset.published_labels import RecordedFile
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.handlers.batch_contents import hides_card

@@ -6,8 +6,7 @@ removes it.
 
 On some cluster file systems, other hosts cannot see that lock. So each name starts with a hash of its host's name, as
 in `.HASH.facechain-RANDOM.tmp`, and another host's file is removed only after a day without a change. It cannot stay
-for ever, because a container gets a new host name at each start. Releases up to 0.13.0 wrote no hash. They recognise
-the longer names as temporary, and never remove them.
+for ever, because a container gets a new host name at each start. A leftover file may also have a name without a hash.
 """
 
 # ruff: noqa: PTH104, PTH108, PTH118, PTH208 - thousands of small images are written at once, and paths as objects would double the time

@@ -62,7 +62,7 @@ from facechain.system.files.temporary import is_temporary, temporary_folder
 
 if TYPE_CHECKING:
     from facechain.client.batch.provenance_stages import StageDraft
-    from facechain.media.dataset.published_labels import RecordedFile
+    from facechain.media.dataset.attachments import RecordedFile
     from facechain.node.settings.data_dir import DataDir
 
 FORMAT: Final = "facechain-outbox-1"
@@ -161,7 +161,7 @@ class Draft:
     @property
     def published_labels(self) -> RecordedFile | None:
         """The file of labels that the node is to hand out, if a stage records one."""
-        from facechain.media.dataset.published_labels import RecordedFile
+        from facechain.media.dataset.attachments import RecordedFile
 
         return RecordedFile.in_stage(self._details(self.clustering))
 

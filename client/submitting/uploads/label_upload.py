@@ -12,8 +12,9 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.failures import Failure, FileChanged, failure_of
 from facechain.client.base.node_requests import NotANode, line_of
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
-from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX
 from facechain.system.errors import FileRejected
 
 from .pieces import attach_in_pieces

@@ -121,7 +121,7 @@ def recorded_faces(entry: ResultEntry) -> tuple[CoveredFace, ...]:
 
 
 def with_unlisted_faces(entry: ResultEntry, found: Findings) -> ResultEntry:
-    """Add to `entry` the faces in `found` that it does not list. Release 0.4.0 did not record those that were dropped."""
+    """Add to `entry` the faces in `found` that it does not list. A stored entry may lack those that were dropped."""
     listed = (*entry.replaced, *entry.filled, *entry.kept, *entry.dropped)
     matches = _pairs(_overlaps(listed, [face.box for face in (*found.faces, *found.suggestions)]))
     unmatched = [box for at, box in enumerate(listed) if at not in matches]  # such as a very large cover

@@ -32,7 +32,7 @@ def with_earlier_covers(
     If a person had checked the result, so does each hidden place in which nothing is detected any more.
     """
     result = list(areas) if saved is None else _with_covers(areas, saved, size)
-    # An entry that is not certainly unedited may be of release 0.4.0, which did not record a review's covers as such.
+    # An entry that is not certainly unedited may have a review's covers without recording them as such.
     if deleted is None or (deleted.is_unedited and not deleted.is_reviewed):
         return result
     actions, earlier_size = dict(deleted.chosen), (deleted.width, deleted.height)

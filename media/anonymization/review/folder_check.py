@@ -21,7 +21,7 @@ class VisibleFaces:
     dropped: int
     """The number of detections that were declared to be no face, including the `undecided` ones."""
     undecided: int = 0
-    """The number that were either dropped or missed under an earlier release, which did not record which."""
+    """The number that were either dropped or missed, where the entry does not record which."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

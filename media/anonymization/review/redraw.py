@@ -53,7 +53,7 @@ def redraw(
     `changed` and `refreshed` are indices of the areas to draw again. For those only in `refreshed`, the
     pixels around the bounding box stay, since a person may have painted over something there.
 
-    A seed of an earlier release may now give another face. Without `trusts_seeds`, a neighbouring new face is
+    A stored seed may give another face than its result shows. Without `trusts_seeds`, a neighbouring new face is
     therefore refreshed whole, so that parts of two faces are never joined.
     """
     tight, changed = set(refreshed) - set(changed), {*changed, *refreshed}

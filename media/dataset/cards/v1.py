@@ -1,6 +1,6 @@
 """The texts of a fetched folder's data set card and Croissant file, in the format `facechain-fetched-folder-1`.
 
-Release 0.8.0 accepts this version. The texts must never change, because an audit writes them again to check them.
+The texts must never change, because an audit writes them again to check them.
 """
 
 from __future__ import annotations

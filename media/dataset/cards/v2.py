@@ -1,6 +1,6 @@
 """The texts of a fetched folder's data set card and Croissant file, in the format `facechain-fetched-folder-2`.
 
-Release 0.8.0 writes this version. The texts must never change, because an audit writes them again to check them.
+The texts must never change, because an audit writes them again to check them.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ class Wording2:
     unicode: int = NEWEST
     """The Unicode version of the Python that wrote the texts.
 
-    Release 0.8.0 left out the characters that this version did not know.
+    Stored cards leave out the characters that this version did not know.
     """
 
     DEPENDS_ON_PYTHON: ClassVar[bool] = True

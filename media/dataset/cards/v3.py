@@ -1,6 +1,6 @@
 """The texts of a fetched folder's data set card and Croissant file, in the format `facechain-fetched-folder-3`.
 
-Release 0.9.0 writes this version. The texts must never change, and do not depend on the Python version.
+The texts must never change, and do not depend on the Python version.
 """
 
 from __future__ import annotations

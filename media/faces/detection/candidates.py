@@ -133,10 +133,6 @@ class CandidateIndex:
         for side, grid in self._grids.items():
             yield from grid.get(_cell(candidate, side), ())
 
-    def has_same(self, candidate: FaceCandidate) -> bool:
-        """Return whether one of the detections has about the size and place of `candidate`."""
-        return any(map(candidate.is_same, self.near(candidate)))
-
     def explains(self, candidate: FaceCandidate) -> bool:
         """Return whether `candidate` shows the same face as one of the detections, or a part of it."""
         return any(candidate.is_same(other) or candidate.is_part_of(other) for other in self.near(candidate))

@@ -20,12 +20,12 @@ from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import BatchHeader
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.media.dataset.attachments import AttachmentKind
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.fetched_texts import FolderWriter, image_file_name
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.model_privacy import card_reports
-from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
+from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.table import FILE_NAME, encode_row
 from facechain.media.dataset.zip_stream import DeflatedFile, ZipStream
 from facechain.media.pixels.pixel_hashing import pixel_hash

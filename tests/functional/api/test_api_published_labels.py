@@ -13,7 +13,8 @@ from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract, Stage
 from facechain.consensus.statement import group_id
-from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
+from facechain.media.dataset.attachments import RecordedFile
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX
 from facechain.node.api import upload_cleanup
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.doctor_status_checks import examine_status

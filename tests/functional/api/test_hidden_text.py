@@ -20,7 +20,7 @@ from facechain.consensus.enums_and_permissions import Role, RoleAction, StageTyp
 from facechain.consensus.payloads import Attestation, Cancel, Retract, RoleProposal
 from facechain.consensus.statement import Statement, group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.media.dataset.published_labels import RecordedFile
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.node.api.routes import ROUTES
 from facechain.node.explorer import detect_page, gallery_pages, pages
 from facechain.node.image_store.due.unservable_files import WithheldFiles

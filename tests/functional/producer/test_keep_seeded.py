@@ -21,7 +21,7 @@ from facechain.cli.main import run
 from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.batch import imagestore, only_copy, rounds
-from facechain.media.dataset.published_labels import RecordedFile
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.node import http_server
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore

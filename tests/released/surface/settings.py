@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from released.surface.commands import find_command
 from released.surface.losses import PACKAGE, Entries, Losses
 
-FREE_DEFAULTS = {"data_dir"}  # differs from user to user
+FREE_DEFAULTS = {"data_dir", "wire_version"}  # one differs from user to user, and the other is ignored
 
 
 @cache

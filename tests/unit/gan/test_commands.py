@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from facechain.cli import producer
 from facechain.cli.main import run
 from facechain.cli.production import train as producer_train
+from facechain.cli.production.cluster_faces import cluster
+from facechain.cli.production.generate import generate
+from facechain.cli.production.produce import produce
 from facechain.cli.testnet.process import clean_environment
 from facechain.gan.device import CHOICES
 from facechain.gan.faces.load_generator import open_generator
@@ -39,7 +41,8 @@ TrainingRun._save = save_once
 
 
 def invoke(command: str, *arguments: object) -> Result:
-    return CliRunner().invoke(getattr(producer, command), [str(item) for item in arguments])
+    commands = {"train": producer_train.train, "cluster": cluster, "generate": generate, "produce": produce}
+    return CliRunner().invoke(commands[command], [str(item) for item in arguments])
 
 
 def done(command: str, *arguments: object) -> dict[str, object]:
@@ -265,16 +268,17 @@ def test_bad_input_ends_in_one_line_and_exit_code_3(
 
 def test_options_agree_with_the_library() -> None:
     assert set(producer_train.PRESETS) == set(PRESETS)
-    defaults = {option.name: option.default for option in producer.train.params}
+    defaults = {option.name: option.default for option in producer_train.train.params}
     assert defaults["checkpoint_images"] == DEFAULT_CHECKPOINT_IMAGES
     assert defaults["holdout_share"] == DEFAULT_HOLDOUT_SHARE
-    (device,) = (option for option in producer.train.params if option.name == "device")
+    (device,) = (option for option in producer_train.train.params if option.name == "device")
     assert tuple(device.type.choices) == CHOICES  # type: ignore[attr-defined]
 
 
 def test_importing_the_commands_loads_nothing_heavy() -> None:
     code = (
-        "import sys, facechain.cli.producer; "
+        "import importlib, pkgutil, sys; from facechain.cli import production; "
+        "[importlib.import_module(f'{production.__name__}.{m.name}') for m in pkgutil.iter_modules(production.__path__)]; "
         "print([m for m in ('torch', 'numpy', 'sklearn', 'PIL', 'tqdm') if m in sys.modules])"
     )
     done_process = subprocess.run(

@@ -7,11 +7,11 @@ import pytest
 
 from facechain.client.auditing.trust.header_chain import HeaderChain
 from facechain.client.base.errors import UsageError
-from facechain.gan.errors import ProducerError
 from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.privacy.report import data_of_run
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.resumed_settings import read_resumed_settings
+from facechain.system.errors import ExplainedError
 
 FAR_TOO_LARGE = 2**40
 """Bytes; the files are holes, which take no room on the disk."""
@@ -31,7 +31,7 @@ def test_a_file_of_a_run_is_refused_by_its_size(
 ) -> None:
     with (tmp_path / name).open("wb") as file:
         file.truncate(FAR_TOO_LARGE)
-    with pytest.raises(ProducerError, match="too large"):
+    with pytest.raises(ExplainedError, match="too large"):
         read(tmp_path / name)
 
 

@@ -10,7 +10,6 @@ from fsspec.registry import _registry as loaded_file_systems
 
 from facechain.cli.errors import ExitCode
 from facechain.gan.batch.imagestore import ImageStore
-from facechain.gan.batch.ray_engine import connected
 from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
 from facechain.gan.clusters.files import write_umap
 from facechain.gan.clusters.kmeans import KMeansBackend, find_centroids
@@ -18,6 +17,7 @@ from facechain.gan.errors import MissingPackageError
 from facechain.gan.metrics.extractors import Dinov2Small, DlibFace, InceptionV3
 from facechain.gan.metrics.frechet import open_extractor
 from facechain.gan.model.perceptual_discriminator import FrozenFeatures
+from facechain.system.workers.ray_cluster import connected
 
 SEED = bytes(32)
 

@@ -15,8 +15,8 @@ def test_the_code_has_the_beginning_of_the_commitment_and_the_generator_index():
 
 
 def test_a_numbering_keeps_its_numbers_and_comes_back_from_its_file():
-    first = Numbering(seed=bytes(32), numbers={}).including(["b", "a"])
-    more = Numbering.decode(first.encode()).including(["a", "c"])
+    first = Numbering(seed=bytes(32), numbers={}).renumbering(["b", "a"])
+    more = Numbering.decode(first.encode()).renumbering(["c"])
     assert more.numbers == {"b": 0, "a": 1, "c": 2}
     assert more.code_of("c") == watermark_code(bytes(32), 2)
     for damaged in (b"{}", first.encode().replace(b'"a": 1', b'"a": 0')):

@@ -16,7 +16,7 @@ def folder(tmp_path):
     (tmp_path / "marked" / "more").mkdir(parents=True)
     for number, name in enumerate(("a.png", "b.png", "more/c.png")):
         (tmp_path / "marked" / name).write_bytes(make_picture(number).data)
-    numbering = Numbering(seed=SEED, numbers={}).including(["x.png", "a.png", "more/c.png"])
+    numbering = Numbering(seed=SEED, numbers={}).renumbering(["x.png", "a.png", "more/c.png"])
     (tmp_path / "marked" / NUMBERING_FILE).write_bytes(numbering.encode())
     return tmp_path / "marked"
 

@@ -6,7 +6,7 @@ import json
 import pytest
 from click.testing import CliRunner
 
-from facechain.cli import producer
+from facechain.cli.production.produce import produce
 from facechain.gan.model.latents import looks_random
 
 RANDOM = hashlib.sha256(b"stands for 32 random bytes").hexdigest()
@@ -33,7 +33,7 @@ def test_numbers_texts_and_patterns_are_not_random(seed):
 def test_a_private_batch_warns_unless_its_seed_is_random(options, is_warned, run_folder, tmp_path):
     places = ("--checkpoint", run_folder, "--out", tmp_path / "batch", "--store", tmp_path / "store")
     arguments = (*places, "--count", 2, "--clusters", 1, "--no-submit", "--json", *options)
-    result = CliRunner().invoke(producer.produce, list(map(str, arguments)))
+    result = CliRunner().invoke(produce, list(map(str, arguments)))
     assert result.exit_code == 0, (result.output, result.exception)
     assert ("warning: this --seed can be guessed" in result.stderr) == is_warned
     assert len(json.loads(result.stdout)["warnings"]) == is_warned

@@ -18,12 +18,10 @@ from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.device import Device
 from facechain.gan.errors import BatchFolderError, CheckpointError, ConfigError, FilterError
-from facechain.gan.faces.generation import Renderer, encode_png
+from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import (
     ASSETS,
     EARLIER,
-    MAX_EMBEDDED_BYTES,
-    export_generator,
     open_generator,
 )
 from facechain.gan.faces.regenerate_image import RegisteredImage, regenerate
@@ -32,11 +30,11 @@ from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, sav
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
-from facechain.gan.provenance_records import read_stages
 from facechain.media.errors import MarkError
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
+from facechain.media.pixels.png_encoding import encode_png
 from facechain.media.watermark.embedding_v1 import embed_v1
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_whole
@@ -208,7 +206,7 @@ def test_an_existing_folder_is_not_overwritten(run_folder: Path, cpu: Device, tm
 
 def test_embedded_generator_is_small_complete_and_described() -> None:
     loaded, stages = open_generator(None)
-    assert loaded.path.stat().st_size <= MAX_EMBEDDED_BYTES
+    assert loaded.path.stat().st_size <= 16 * 2**20
     start, _ = open_generator(EARLIER / f"{dict(stages[1].details)['start_sha256']}.safetensors")
     assert start.digest.hex() == loaded.config.start_sha256
     recipe = (ASSETS / "recipe.sh").read_text()
@@ -221,12 +219,7 @@ def test_embedded_generator_is_small_complete_and_described() -> None:
     assert f"{loaded.images_seen:,}" in card
 
 
-def test_exported_generator_names_itself(run_folder: Path, tmp_path: Path) -> None:
-    stages = read_stages(run_folder / "stage.json")
-    digest = export_generator(run_folder / "generator.safetensors", tmp_path, stages=stages)
-    loaded, written = open_generator(tmp_path)
-    assert loaded.digest == digest == written[1].artifact
-    assert ("storage", "float16") in written[1].details
+def test_a_missing_generator_is_refused(tmp_path: Path) -> None:
     with pytest.raises(CheckpointError):
         open_generator(tmp_path / "missing")
 

@@ -128,8 +128,7 @@ def test_withheld_images_are_in_no_size_medoid_or_label(tmp_path: Path) -> None:
     assert table.count(",withheld\n") == gone.sum()
     with pytest.raises(ConfigError, match=r"every cluster is withheld.*--k-min-cluster-size") as caught:
         cluster_images(images, options=replace(options, clusters=60, k_min_cluster_size=60), seed=SEED)
-    assert "60" in caught.value.expected
-    assert str(len(images)) in caught.value.got
+    assert "at least 60 faces" in str(caught.value)
 
 
 def test_medoids_are_the_members_nearest_to_their_centroids() -> None:

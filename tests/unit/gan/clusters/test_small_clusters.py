@@ -81,4 +81,4 @@ def test_options_are_accepted_up_to_their_limits():
     for name, value in (("clusters", MAX_CLUSTERS + 1), ("clusters", -1), ("components", 0)):
         with pytest.raises(ConfigError, match=rf"\b{name}\b") as caught:
             replace(options, **{name: value})
-        assert str(value) in caught.value.got
+        assert str(value) in str(caught.value)

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 
-from facechain.cli.producer import produce
+from facechain.cli.production.produce import produce
 from facechain.gan.device import Device
 from facechain.gan.expression.annotate_batch_folder import read_annotation
 from facechain.gan.expression.checkpoints import EMBEDDED, load_classifier

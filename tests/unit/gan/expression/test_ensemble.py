@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from facechain.cli.main import run
-from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.errors import ConfigError
 from facechain.gan.expression.checkpoints import FORMAT, load_classifier, save_classifier
 from facechain.gan.expression.config import TINY
 from facechain.gan.expression.ensemble import join_classifiers
@@ -14,6 +14,7 @@ from facechain.gan.expression.inference import predict
 from facechain.gan.expression.network import ExpressionClassifier
 from facechain.gan.expression.quantization import dequantize_weights, quantize_weights
 from facechain.gan.model.checkpoints import read_model, write_model
+from facechain.system.errors import ExplainedError
 
 
 def untrained(path, digest, **changes):
@@ -65,7 +66,7 @@ def test_each_output_is_rounded_by_its_own_step():
 
 @pytest.mark.parametrize("steps", [{}, {"w.step": torch.ones(3)}])
 def test_whole_numbers_without_their_steps_are_refused(steps):
-    with pytest.raises(ProducerError, match=r"scales .* missing"):
+    with pytest.raises(ExplainedError, match=r"scales .* missing"):
         dequantize_weights({"w": torch.ones(3, 3, dtype=torch.int8), **steps})
 
 
@@ -91,5 +92,5 @@ def test_a_file_that_misnames_its_networks_is_refused(partners, told, expression
     path = join_classifiers([expression_run] * 2, tmp_path / "two").path
     found = read_model(path, what="classifier", form=FORMAT)
     write_model(path, found.weights, {**found.about, "partners": partners})
-    with pytest.raises(ProducerError, match=told):
+    with pytest.raises(ExplainedError, match=told):
         load_classifier(path)

@@ -4,11 +4,11 @@ import pytest
 import torch
 
 from facechain.cli.main import run
-from facechain.gan.errors import ProducerError
 from facechain.gan.expression.checkpoints import load_classifier
 from facechain.gan.expression.config import TINY
 from facechain.gan.expression.ensemble import join_classifiers
 from facechain.gan.expression.training_run import ExpressionRun
+from facechain.system.errors import ExplainedError
 
 
 def test_a_run_begins_with_the_weights_of_its_parent(classifier, expression_data, tmp_path):
@@ -43,6 +43,6 @@ def test_a_parent_that_does_not_fit_is_refused(expression_run, expression_faces,
         "same data as this run": {"faces": replace(expression_faces, digest="11" * 32)},
     }
     for told, change in refused.items():
-        with pytest.raises(ProducerError, match=told):
+        with pytest.raises(ExplainedError, match=told):
             ExpressionRun(tmp_path / "run", device=cpu, resume=False, **fitting | change)
     assert not (tmp_path / "run").exists()

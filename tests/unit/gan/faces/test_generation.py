@@ -10,10 +10,11 @@ import pytest
 from facechain.consensus.latent_vectors import latent_integers
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError
-from facechain.gan.faces.generation import Renderer, encode_png, write_images
+from facechain.gan.faces.generation import Renderer, write_images
 from facechain.gan.model.checkpoints import LoadedGenerator
 from facechain.gan.model.latents import derive_seed, latent_batch, parse_seed
 from facechain.media.pixels.pixel_hashing import decode_image
+from facechain.media.pixels.png_encoding import encode_png
 
 SEED = bytes(range(32))
 SCRIPT = """

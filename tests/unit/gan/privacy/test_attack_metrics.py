@@ -7,7 +7,7 @@ import pytest
 import torch
 from sklearn.metrics import roc_auc_score, roc_curve
 
-from facechain.gan.data.datasets import split_by_identity
+from facechain.gan.data.datasets import people_of, split_by_identity
 from facechain.gan.device import Device
 from facechain.gan.errors import PrivacyError
 from facechain.gan.model.networks import make_discriminator
@@ -28,7 +28,6 @@ from facechain.gan.privacy.membership_attacks import (
     choose_people,
     discriminator_scores,
     nearest_images,
-    people_of,
     run_attacks,
 )
 from support.faces import made_faces

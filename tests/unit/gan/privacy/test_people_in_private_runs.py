@@ -7,7 +7,9 @@ from dataclasses import replace
 import pytest
 from click.testing import CliRunner
 
-from facechain.cli import producer
+from facechain.cli.production.privacy_report import privacy_report
+from facechain.cli.production.produce import produce
+from facechain.cli.production.train import train
 from facechain.gan.data.datasets import open_dataset, split_by_identity
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.errors import DatasetError, PrivacyError
@@ -177,19 +179,19 @@ def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_us
     data = write_folder(made_faces(people=75, per_person=3), tmp_path / "data")  # enough pairs for the filter
     (data / "labels.csv").unlink()
     out = tmp_path / "run"
-    result, messages = invoke(producer.train, "--data", data, "--out", out, *TRAIN.split())
+    result, messages = invoke(train, "--data", data, "--out", out, *TRAIN.split())
     assert result["dp_person_images"] == 3
     assert result["dp_person_epsilon"] == group_epsilon(result, images=3) > 2 * result["dp_epsilon"]
     assert [messages.count(warning) for warning in result["warnings"]] == [1, 1]
     assert "--dp-unit identity" in messages
     assert "dp_person" not in (out / "stage.json").read_text()
 
-    report, _ = invoke(producer.privacy_report, out, "--data", data, "--generated", 8, "--no-verifier")
+    report, _ = invoke(privacy_report, out, "--data", data, "--generated", 8, "--no-verifier")
     assert report["warnings"] == result["warnings"]
     assert report["attacks"][0]["members"] == result["dp_records"]
     options = ("--checkpoint", out, "--reference", data, "--holdout-share", SHARE, "--false-match-rate", 1e-4)
     places = ("--out", tmp_path / "batch", "--store", tmp_path / "store", "--no-submit")
-    invoke(producer.produce, "--count", 1, "--clusters", 1, *options, *places)
+    invoke(produce, "--count", 1, "--clusters", 1, *options, *places)
     people = load_generator(out / "generator.safetensors").config.people
     on_worker = reference_filter(
         data, resolution=16, holdout_share=SHARE, false_match_rate=1e-4, people=people
@@ -204,7 +206,7 @@ def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_us
 @pytest.mark.parametrize("declaration", [(), ("--folders-are-people",)])
 def test_a_guarantee_per_person_records_whether_it_rests_on_a_guess(declaration, data, tmp_path):
     options = ("--out", tmp_path / "run", *TRAIN.split(), "--dp-unit", "identity", *declaration)
-    result, messages = invoke(producer.train, "--data", data, *options)
+    result, messages = invoke(train, "--data", data, *options)
     record = dict(read_stages(tmp_path / "run" / "stage.json")[1].details)
     assert record["dp_people"] == ("folders, as declared" if declaration else "guessed from folder names")
     for text in (record["dp_not_covered"], messages, " ".join(result["warnings"])):

@@ -15,8 +15,9 @@ import torch
 from click.testing import CliRunner
 from PIL import Image
 
-from facechain.cli import producer
 from facechain.cli.main import run
+from facechain.cli.production.privacy_report import privacy_report
+from facechain.cli.production.train import train
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset
 from facechain.gan.data.ingest_statistics import COPY, IngestStatistics
@@ -259,7 +260,7 @@ def test_a_generator_of_another_step_than_the_discriminator(
 def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) -> None:
     out = tmp_path / "run"
     trained = CliRunner().invoke(
-        producer.train,
+        train,
         [
             *(
                 "--data",
@@ -280,12 +281,12 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     assert trained.exit_code == 0, trained.exception
     assert "settings; --dry-run lists" in trained.stderr
     assert "R1 and R2" not in trained.stderr
-    planned = CliRunner().invoke(producer.train, ["--dry-run", "--dp-epsilon", "9", "--preset", "tiny"])
+    planned = CliRunner().invoke(train, ["--dry-run", "--dp-epsilon", "9", "--preset", "tiny"])
     assert "private training: R1 and R2 are disabled" in planned.stderr
     told = json.loads(trained.stdout)
     assert (told["dp_unit"], told["dp_steps"]) == ("identity", 4)
     arguments = [str(out), "--data", str(data), "--generated", "32", "--false-match-rate", "1e-4"]
-    reported = CliRunner().invoke(producer.privacy_report, [*arguments, "--device", "cpu", "--verbose"])
+    reported = CliRunner().invoke(privacy_report, [*arguments, "--device", "cpu", "--verbose"])
     assert reported.exit_code == 0, reported.exception
     assert reported.stdout.startswith("VERDICT: ")
     assert f"guarantee: ε = {told['dp_epsilon']}, δ = 0.001 per identity" in reported.stdout
@@ -307,7 +308,7 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
 
 
 def test_a_dry_run_shows_the_budget_and_needs_no_data() -> None:
-    shown = CliRunner().invoke(producer.train, ["--dry-run", "--dp-epsilon", "10", "--preset", "ppsa-paper"])
+    shown = CliRunner().invoke(train, ["--dry-run", "--dp-epsilon", "10", "--preset", "ppsa-paper"])
     config = json.loads(shown.stdout)["config"]
     assert config["privacy"] | {"epsilon": 10.0, "unit": "image"} == config["privacy"]
 

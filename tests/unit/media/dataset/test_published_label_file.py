@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from facechain.media.dataset.published_labels import FILE_BYTES_MAX, FORMAT, PublishedLabels, RecordedFile
+from facechain.media.dataset.attachments import RecordedFile
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX, FORMAT, PublishedLabels
 from facechain.system.errors import FileRejected
 
 

@@ -9,18 +9,25 @@ import pytest
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.marks.iscc import fingerprint
+from facechain.media.marks.iscc_parser import read_units
 from facechain.media.marks.manifest_parser import (
     ASSERTION_BYTES_MAX,
+    FINGERPRINT,
     TIFF_TAG,
+    Manifest,
     find_store,
-    read_image_codes,
     read_manifest,
     store_with_newest_manifest,
 )
 from facechain.media.marks.source_type_writer import TRAINED
 from facechain.media.pixels.pixel_hashing import decode_image
-from support.manifests import CODE, UNIT, binding, box, named, store, text
+from support.manifests import UNIT, binding, box, named, store, text
 from support.marking import marker, picture
+
+
+def units(manifest: Manifest) -> tuple[bytes, ...]:
+    values = (value for algorithm, value in manifest.bindings if algorithm == FINGERPRINT)
+    return tuple(unit for value in values for unit in read_units(value))
 
 
 def in_png(content: bytes) -> bytes:
@@ -46,7 +53,7 @@ def test_a_marked_picture_tells_its_name_origin_and_fingerprint(form: str) -> No
     assert found is not None
     told = read_manifest(found)
     assert told.sources == (TRAINED,)
-    assert told.image_codes == (fingerprint(decode_image(data))[2:],)
+    assert fingerprint(decode_image(data)) in units(told)
     alone = store_with_newest_manifest(found)
     assert len(alone) < len(found)
     assert read_manifest(alone) == told
@@ -58,16 +65,16 @@ def test_a_store_in_many_segments_of_a_jpeg_is_put_together() -> None:
     content = store(named("c2pa.thumbnail", box(b"bidb", bytes(200_000))), binding(b"\x58\x22" + UNIT))
     found = find_store(as_jpeg(content))
     assert found == content
-    assert read_manifest(found).image_codes == (CODE,)
+    assert units(read_manifest(found)) == (UNIT,)
 
 
 @pytest.mark.parametrize(
     "value, codes",
     [
-        (b"\x58\x22" + UNIT, (CODE,)),
+        (b"\x58\x22" + UNIT, (UNIT,)),
         (text("IQc=")[:5], ()),
-        (b"\x78\x30IQcAAQIDBAUGBwgJCgsMDQ4PEBESExQVFhcYGRobHB0eHw==", (CODE,)),
-        (b"\x98\x22" + b"".join(b"\x18" + bytes([byte]) for byte in UNIT), (CODE,)),
+        (b"\x78\x30IQcAAQIDBAUGBwgJCgsMDQ4PEBESExQVFhcYGRobHB0eHw==", (UNIT,)),
+        (b"\x98\x22" + b"".join(b"\x18" + bytes([byte]) for byte in UNIT), (UNIT,)),
         (text("no base64"), ()),
         (b"\x82\x19\x01\x00\x01", ()),
         (b"\xf6", ()),
@@ -75,14 +82,14 @@ def test_a_store_in_many_segments_of_a_jpeg_is_put_together() -> None:
     ids=["bytes", "short", "base64", "numbers", "text", "too large numbers", "nothing"],
 )
 def test_values_are_read_as_programs_write_them(value: bytes, codes: tuple[bytes, ...]) -> None:
-    assert read_manifest(store(binding(value))).image_codes == codes
+    assert units(read_manifest(store(binding(value)))) == codes
 
 
-def test_of_several_units_those_about_the_look_count() -> None:
+def test_of_several_units_only_whole_ones_of_256_bits_count() -> None:
     other = b"\x00\x07" + bytes(32)
     short = b"\x21\x01" + bytes(8)
-    assert read_image_codes(other + UNIT + short + UNIT[:20]) == (CODE,)
-    assert read_image_codes(b"") == ()
+    assert read_units(other + UNIT + short + UNIT[:20]) == (other, UNIT)
+    assert read_units(b"") == ()
 
 
 def test_what_says_nothing_of_use_is_passed_over() -> None:

@@ -19,15 +19,13 @@ def test_a_step_samples_at_most_half_of_the_records():
     assert accounting.sample_rate(batch=8, records=16) == 0.5
     with pytest.raises(PrivacyError, match=r"found 15, .*batch of 8 needs 16") as caught:
         accounting.sample_rate(batch=8, records=15)
-    assert (caught.value.expected, caught.value.got) == ("at least 16 for a batch of 8", "15")
     assert caught.value.advice == "use more data or a smaller batch"
 
 
 def test_delta_must_be_below_the_share_of_one_record():
     accounting.check_delta(1 / 128, records=127)
-    with pytest.raises(PrivacyError, match="below 1/128") as caught:
+    with pytest.raises(PrivacyError, match=r"below 1/128 for 128 records, not 0\.0078125"):
         accounting.check_delta(1 / 128, records=128)
-    assert (caught.value.expected, caught.value.got) == ("below 1/128, the number of records", "0.0078125")
 
 
 def test_a_delta_too_small_to_compute_with_is_refused():
@@ -81,7 +79,7 @@ def test_a_budget_that_no_noise_meets_is_refused():
         PrivacyError, match=r"no noise level meets the privacy budget.*; raise --dp-epsilon$"
     ) as caught:
         accounting.least_noise(config, rate=0.1, steps=10)
-    assert caught.value.got == str(caught.value.__cause__)
+    assert str(caught.value.__cause__) in str(caught.value)
 
 
 def test_a_single_release_that_needs_more_than_the_most_noise_is_refused():
@@ -106,8 +104,7 @@ def test_the_accountants_may_disagree_only_within_the_tolerance(monkeypatch):
         monkeypatch.setattr(accounting.PRVAccountant, "get_epsilon", lambda *_, found=epsilon, **__: found)
         with pytest.raises(PrivacyError, match=str(epsilon)) as caught:
             spending.__wrapped__(MECHANISM, 1)
-        assert "1.0" in caught.value.expected
-        assert str(epsilon) in caught.value.got
+        assert "RDP's 1.0" in str(caught.value)
 
 
 def test_only_the_harmless_warnings_of_the_accountants_are_hidden(recwarn):

@@ -27,10 +27,8 @@ def test_an_unsafe_setting_is_changed_and_reported_and_refused_if_it_stays(setti
     assert private_recipe(config) == SAFE
     (note,) = changes(config)
     assert name in note
-    with pytest.raises(ConfigError, match=f"{name}.*private_recipe") as caught:
+    with pytest.raises(ConfigError, match=f"{name}.*private_recipe"):
         check_recipe(config)
-    assert "private_recipe" in caught.value.expected
-    assert name in caught.value.got
 
 
 def test_another_initialisation_is_changed_but_not_refused():
@@ -64,5 +62,4 @@ def test_other_discriminators_and_trained_weights_are_refused_with_a_preset_that
 ):
     with pytest.raises(ConfigError, match=names) as caught:
         function(config)
-    assert caught.value.expected
-    assert (config.start_sha256 or config.discriminator.family) in caught.value.got
+    assert ("pretrained weights" if config.start_sha256 else config.discriminator.family) in str(caught.value)

@@ -63,12 +63,11 @@ def make(cpu):
 
 
 @contextmanager
-def refused(kind, match, *, expected, got):
-    """Expect an error whose message matches, and whose two values contain the given ones."""
+def refused(kind, match, *facts):
+    """Expect an error whose message matches, and states these facts."""
     with pytest.raises(kind, match=match) as caught:
         yield caught
-    assert str(expected) in caught.value.expected
-    assert str(got) in caught.value.got
+    assert [fact for fact in facts if str(fact) not in str(caught.value)] == []
 
 
 def flat(parts):
@@ -170,7 +169,7 @@ def test_steps_before_and_after_resuming_count_towards_one_budget(make):
     assert trainer.privacy_facts()["dp_epsilon"] == round(spending(MECHANISM, 2).prv, 4)
     resumed = make(config, state=trainer.state(), steps=1)
     assert (resumed.last_step, make().last_step) == (3, STEPS)
-    with refused(PrivacyError, "3 steps", expected=3, got=4):
+    with refused(PrivacyError, "3 steps"):
         resumed.run_step()
     assert resumed.privacy_facts() == {
         "privacy": "DP-SGD per identity",
@@ -193,7 +192,7 @@ def test_steps_before_and_after_resuming_count_towards_one_budget(make):
 def test_a_budget_must_pay_for_one_step(make):
     cost = spending(MECHANISM, 1).prv
     assert make(private(epsilon=cost)).last_step == 1
-    with refused(PrivacyError, f"{cost:.3f}", expected=f"{cost:.3f}", got=f"{0.99 * cost:g}") as caught:
+    with refused(PrivacyError, f"{cost:.3f}", f"{0.99 * cost:g}") as caught:
         make(private(epsilon=0.99 * cost))
     assert caught.value.advice
 
@@ -203,7 +202,7 @@ def test_a_checkpoint_with_another_history_is_refused(make, position):
     state = make().state()
     state["dp_history"][0][position] += 77
     saved = state["dp_history"][0]
-    with refused(CheckpointError, str(saved[position]), expected=[4.0, BATCH / PEOPLE, 0], got=saved):
+    with refused(CheckpointError, str(saved[position]), [4.0, BATCH / PEOPLE, 0], saved):
         make(state=state)
 
 
@@ -211,9 +210,7 @@ def test_a_run_continues_only_with_its_own_key(make):
     state = make().state()
     assert state["dp_secret"] == SECRET.fingerprint
     other = Secret(key=bytes(32))
-    with refused(
-        CheckpointError, r"noise\.key", expected=SECRET.fingerprint, got=other.fingerprint
-    ) as caught:
+    with refused(CheckpointError, r"noise\.key", "a different run") as caught:
         make(secret=other, state=state)
     assert caught.value.advice
     finished = make(secret=None, state=state)
@@ -246,18 +243,17 @@ def test_a_key_is_created_only_before_the_first_checkpoint(cpu, tmp_path):
 
 @pytest.mark.parametrize("group, compiled", [(ProcessGroup(size=2), False), (ALONE, True)])
 def test_several_processes_and_compiled_networks_are_refused(cpu, tmp_path, group, compiled):
-    with refused(ConfigError, "--compile", expected="--compile", got=group.size) as caught:
+    with refused(ConfigError, "single process, without --compile"):
         open_private_trainer(
             tmp_path, config=private(), training=FACES, device=cpu, group=group, compiled=compiled
         )
-    assert ("compiled" in caught.value.got) == compiled
 
 
 def test_a_record_is_one_image_or_all_images_of_one_person():
     faces = replace(made_faces(people=4, per_person=1), identities=("b", "a", "c", "b"))
     assert list(map(list, records_of(faces, PrivacyUnit.IMAGE))) == [[0], [1], [2], [3]]
     assert list(map(list, records_of(faces, PrivacyUnit.IDENTITY))) == [[1], [0, 3], [2]]
-    with refused(PrivacyError, r"for 1 .*labels\.csv", expected="labels.csv", got=1):
+    with refused(PrivacyError, r"for 1 .*labels\.csv"):
         records_of(replace(faces, identities=("b", "", "c", "b")), PrivacyUnit.IDENTITY)
 
 
