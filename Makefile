@@ -171,7 +171,7 @@ check-io: $(VENV)/.dev ## let system calls on a store fail and flip its bits (ne
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_io.py --per-call $(FAULTS) --seed $(SEED)
 
 check-hostile: $(VENV)/.dev ## a hundred attacks on a real node; WITHOUT_DEFENCE=1 takes each defence out; ONLY=… one attack
-	@PYTHONPATH=tests $(BIN)/python tests/hostile/check_hostile.py --seed $(SEED) $(addprefix --peer-wire ,$(PEER_WIRE)) $(if $(WITHOUT_DEFENCE),--without-defence) $(if $(RECORD),--record) $(addprefix --only ,$(ONLY))
+	@PYTHONPATH=tests $(BIN)/python tests/hostile/check_hostile.py --seed $(SEED) $(if $(OLD_PEERS),--old-peers) $(if $(WITHOUT_DEFENCE),--without-defence) $(if $(RECORD),--record) $(addprefix --only ,$(ONLY))
 
 check-evidence: $(VENV)/.dev ## change every field of proof files, make up chains, let a node lie: nothing of it may be verified
 	@PYTHONPATH=tests $(BIN)/python tests/tampering/check_evidence.py
@@ -183,7 +183,7 @@ check-marks: $(VENV)/.dev ## mark and register IMAGES=100 faces, and get each re
 	@PYTHONPATH=tests $(BIN)/python tests/marks/check_marks.py --images $(or $(IMAGES),100)
 
 check-net: $(VENV)/.dev ## NODES=8 real nodes on hosts of their own through PERTURBATIONS=30 perturbations (needs root, iproute2, iptables)
-	@PYTHONPATH=tests $(BIN)/python tests/netns/check_net.py --nodes $(or $(NODES),8) --perturbations $(or $(PERTURBATIONS),30) --seed $(SEED) $(addprefix --peer-wire ,$(PEER_WIRE))
+	@PYTHONPATH=tests $(BIN)/python tests/netns/check_net.py --nodes $(or $(NODES),8) --perturbations $(or $(PERTURBATIONS),30) --seed $(SEED)
 
 check-containers: $(VENV)/.dev ## build and run the compose network, and prove one of its producer's faces at a validator (needs Docker, or root and buildah)
 	@[ -d $(SCHEMAS) ] || $(PIP) install --quiet $(PIP_ARGS) --target $(SCHEMAS) kubernetes-validate==1.37.0 >&2

@@ -35,7 +35,7 @@ from facechain.node.settings.genesis_file import (
 )
 from facechain.node.settings.value_types import PEER_PORT, Endpoint
 from facechain.node.wire.errors import DisconnectReason, WireError
-from facechain.node.wire.genesis_exchange import ANY_NETWORK, GenesisAnswer
+from facechain.node.wire.genesis_exchange import ANY_NETWORK
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import request_genesis
 from facechain.version import find_version
@@ -100,19 +100,12 @@ def _genesis_of_peers(config: NodeConfig, approves: Callable[[Genesis], bool]) -
         key=open_node_key(config.data_dir), network_id=ANY_NETWORK, user_agent=f"facechain/{find_version()}"
     )
     results = asyncio.run(_ask_all(config.peers, local))
-    answers = {peer: result for peer, result in results.items() if isinstance(result, GenesisAnswer)}
+    answers = {peer: result for peer, result in results.items() if isinstance(result, Genesis)}
     if not answers:
         errors = {peer: result for peer, result in results.items() if isinstance(result, WireError)}
         raise _no_answer(errors, local.key.public)
     network_id = _agreed_network(answers, config.network_id)
-    genesis = next((answer.genesis for answer in answers.values() if answer.genesis is not None), None)
-    if genesis is None:
-        raise RefusedError(
-            f"the peer {next(iter(answers))} is on network {network_id.hex()}, but its release is too old to send "
-            "the genesis file",
-            advice="add --genesis URL --network-id ID, using the URL of that node's explorer and the id that "
-            "its operator confirms",
-        )
+    genesis = next(iter(answers.values()))
     _check_storable(genesis)
     if config.network_id:
         return genesis
@@ -124,10 +117,8 @@ def _genesis_of_peers(config: NodeConfig, approves: Callable[[Genesis], bool]) -
     return genesis
 
 
-async def _ask_all(
-    peers: tuple[Endpoint, ...], local: LocalNode
-) -> dict[Endpoint, GenesisAnswer | WireError]:
-    async def ask(peer: Endpoint) -> GenesisAnswer | WireError:
+async def _ask_all(peers: tuple[Endpoint, ...], local: LocalNode) -> dict[Endpoint, Genesis | WireError]:
+    async def ask(peer: Endpoint) -> Genesis | WireError:
         try:
             return await request_genesis(peer.host, peer.port, local=local)
         except WireError as error:
@@ -136,7 +127,7 @@ async def _ask_all(
     return dict(zip(peers, await asyncio.gather(*map(ask, peers)), strict=True))
 
 
-def _agreed_network(answers: Mapping[Endpoint, GenesisAnswer], expected_hex: str) -> bytes:
+def _agreed_network(answers: Mapping[Endpoint, Genesis], expected_hex: str) -> bytes:
     """Return the network id that all peers report.
 
     Raise CheckFailedError if the peers disagree, or if their network is not the expected one.

@@ -1,7 +1,7 @@
 """The payload of each kind of statement, with its encoding.
 
 Decoding checks only what can be decided from the payload itself. Rules that need the chain, such as whether a
-referenced statement exists, are in :mod:`.state_transition`. Every class here implements :class:`Payload`.
+referenced statement exists, are in :mod:`.state_transition`. Every class here has `encode` and `decode`.
 
 Source: ``docs/protocol.md``, section "Payloads".
 """
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import lru_cache
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Protocol, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Self, TypeAlias, TypeVar
 
 from facechain.consensus.base.encoding import (
     U8,
@@ -58,17 +58,6 @@ PERCEPTUAL_BYTES = 32
 SIGNATURE_BYTES = 64
 
 _E = TypeVar("_E", bound=IntEnum)
-
-
-class Payload(Protocol):
-    """The interface that the payloads of all kinds of statement implement."""
-
-    def encode(self) -> bytes:
-        """Return the canonical encoding, whose hash is in the statement header."""
-
-    @classmethod
-    def decode(cls, data: bytes) -> Self:
-        """Decode a payload. Raises DecodeError unless ``data`` is its canonical encoding."""
 
 
 def _fields(data: bytes, name: str, size: int) -> list[Value]:

@@ -71,7 +71,7 @@ from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.sync.equivocation import Equivocations
 from facechain.node.sync.sync_progress import BlockRate
 from facechain.node.wire.address_groups import host_and_port
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS, LocalNode
+from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.tls import CERTIFICATE_FILE
 from facechain.version import find_version
 
@@ -130,11 +130,12 @@ class Node:
         *,
         register: Registrar | None = None,
         marking: MarkingPort | None = None,
+        witness: WitnessPort | None = None,
     ) -> None:
         """Build and connect the components, without starting them."""
         self.config = config
         self._register, self._marking = register, marking
-        self._witness: WitnessPort | None = None
+        self._witness = witness
         self._trust_lists = load_trust_lists(config.c2pa_trust, config.c2pa_tsa_trust)
         self._keys = keys
         self._store = store
@@ -228,8 +229,7 @@ class Node:
         mark_if_lost(config.layout.store, has_run_before=(config.data_dir / CERTIFICATE_FILE).exists())
         with LmdbStore.open(config.layout.store) as store:
             chain = ActiveChain.open(store, genesis, policy, versions=versions)
-            node = cls(config, keys, store, chain, register=register, marking=marking)
-            node._witness = witness  # the constructor of a subclass may not take it
+            node = cls(config, keys, store, chain, register=register, marking=marking, witness=witness)
             record = FinalBlockRecord(config.layout, chain.network_id)
             node._final_blocks = FinalBlockWatch(
                 record, store, gives_up=not config.mining_catch_up, plan=partial(plan_for_loss, config.layout)
@@ -354,7 +354,6 @@ class Node:
             network_id=self.chain.network_id,
             user_agent=f"facechain/{find_version()}",
             listen_port=advertised,
-            versions=(PROTOCOL_VERSIONS[0], self.config.wire_version),
         )
 
     def _api(self) -> ApiServer:
@@ -486,10 +485,6 @@ class Node:
     def holders(self, leaf: bytes) -> int:
         """Return how many peers are known to have a statement. `leaf` is the hash of its header and signature."""
         return self.hub.relay.holders(leaf)
-
-    async def fetch_image(self, file_hash: bytes) -> bytes | None:
-        """Return an image file of a public batch, from local storage or else a peer; None if it is not available."""
-        return await self.hub.images.fetch(file_hash)
 
     async def settled(self) -> None:
         """Wait until any update of the chain and the mempool that is in progress has finished."""

@@ -14,7 +14,7 @@ import click
 
 from facechain.cli.common.options import examples, json_option, node_settings_options
 from facechain.cli.common.output import columns, emit
-from facechain.cli.errors import CommandError, ExitCode, NotFoundError
+from facechain.cli.errors import CommandError, ExitCode
 from facechain.client.base.node_url import API_VARIABLE
 from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Step, step_lines
@@ -113,8 +113,7 @@ async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFin
         return findings + stopped
     if uses_node(layout):
         findings += await _examine_outbox(client, layout)
-        with suppress(NotFoundError):  # release 0.1.0 reports no checkpoints
-            findings += await _examine_finality(client, layout)
+        findings += await _examine_finality(client, layout)
     return findings
 
 
@@ -203,9 +202,8 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     `user` describes the process that has the store open.
     """
     from facechain.client.base.api_tokens import ask_node
-    from facechain.node.maintenance.doctor_checks import examine_checkpoint, examine_peers, examine_uploads
+    from facechain.node.maintenance.doctor_checks import examine_peers, examine_uploads
     from facechain.node.maintenance.doctor_findings import good, problem
-    from facechain.node.maintenance.doctor_peer_versions import examine_peer_versions
     from facechain.node.maintenance.doctor_quorum_checks import examine_decisions, examine_splits
     from facechain.node.maintenance.doctor_status_checks import examine_status
     from facechain.node.maintenance.find_and_stop_node import api_address
@@ -215,15 +213,13 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
 
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
         others = [await operator_list(client, name) for name in ("peers", "bans")]
-        others.append(await client.get("/v1/proposals"))
-        with suppress(NotFoundError):  # release 0.1.0 lacks this route
-            others.append(await client.get("/v1/checkpoints"))
+        others += [await client.get("/v1/proposals"), await client.get("/v1/checkpoints")]
         return [dict((await client.status()).content), *others]
 
     host, _, port = (api_address(settings.layout) or str(settings.api)).rpartition(":")
     api = f"http://{_LOOPBACK_FOR_WILDCARD.get(host, host)}:{port}"
     try:
-        status, peers, bans, proposals, *checkpoints = ask_node(api, settings.layout, ask)
+        status, peers, bans, proposals, checkpoints = ask_node(api, settings.layout, ask)
     except CommandError as error:
         yield problem("node", f"{user} is using the store, but {error.without_advice()}", "see node.log")
         return
@@ -236,17 +232,12 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield from ask_node(api, settings.layout, lambda client: _examine_outbox(client, settings.layout))
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
-    if checkpoints and "overdue" in checkpoints[0]:
-        yield from ask_node(api, settings.layout, lambda client: _examine_finality(client, settings.layout))
-    else:
-        yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
-    if checkpoints:
-        yield from examine_decisions(proposals, checkpoints[0], status["block_version"])
-        yield from ask_node(
-            api, settings.layout, partial(_examine_proofs_and_protocol, data_dir=settings.data_dir)
-        )
+    yield from ask_node(api, settings.layout, lambda client: _examine_finality(client, settings.layout))
+    yield from examine_decisions(proposals, checkpoints, status["block_version"])
+    yield from ask_node(
+        api, settings.layout, partial(_examine_proofs_and_protocol, data_dir=settings.data_dir)
+    )
     yield from ask_node(api, settings.layout, partial(_examine_roles, settings))
-    yield from examine_peer_versions(status, connected)
     is_single = is_single_server(status, has_named_peers=any(not peer.get("itself") for peer in named))
     yield from examine_peers(
         status["peers"],

@@ -178,11 +178,6 @@ class Provenance:
         """The provenance stage that records how the images were filtered before release, or None if there is none."""
         return None if self.header.filter == ABSENT else self.stage(self.header.filter)
 
-    @property
-    def retracted_stage_types(self) -> tuple[StageType, ...]:
-        """Types (such as training) of the image's provenance stages that were withdrawn, each listed once."""
-        return tuple(dict.fromkeys(fact.stage.stage_type for fact in self.stages if fact.retractions))
-
     def of_type(self, stage_type: StageType) -> tuple[StageFact, ...]:
         """Return the image's provenance stages of one type, such as training or evaluation."""
         return tuple(fact for fact in self.stages if fact.stage.stage_type is stage_type)

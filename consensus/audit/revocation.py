@@ -129,6 +129,16 @@ class RevocationSource(Protocol):
         """
         ...
 
+    @property
+    def record_reinstated_height(self) -> int:
+        """Height at which this one image was reinstated, or 0 if it was not."""
+        ...
+
+    @property
+    def batch_reinstated_height(self) -> int:
+        """Height at which the whole batch was reinstated, or 0 if it was not."""
+        ...
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RevocationFacts:
@@ -201,10 +211,9 @@ def _cause_and_name(stage_type: StageType) -> tuple[Cause, str]:
 
 def _reinstatements(source: RevocationSource, whole: str) -> Iterator[Reason]:
     """Yield a note on each target that was reinstated and not withdrawn again. `whole` names the batch or stage."""
-    # A source that was written for an earlier release lacks the two heights.
     targets = [
-        ("the image", getattr(source, "record_reinstated_height", 0), bool(source.record_retractions)),
-        (whole, getattr(source, "batch_reinstated_height", 0), bool(source.retracted_height)),
+        ("the image", source.record_reinstated_height, bool(source.record_retractions)),
+        (whole, source.batch_reinstated_height, bool(source.retracted_height)),
     ]
     targets += [
         (_cause_and_name(fact.stage.stage_type)[1], fact.reinstated_height, bool(fact.retractions))

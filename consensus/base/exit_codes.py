@@ -98,14 +98,7 @@ class ReportedError(Exception):
     @property
     def steps(self) -> tuple[Step, ...]:
         """The suggested next steps, each with a description, a kind and, where there is one, a command."""
-        own: tuple[Step, ...] = vars(self).get("steps", steps_of(advice_of(self)))
-        return own
-
-    @steps.setter
-    def steps(self, steps: tuple[Step, ...]) -> None:
-        vars(self)["steps"] = (
-            steps  # a subclass from before this property may use the name for something else
-        )
+        return steps_of(advice_of(self))
 
     def diagnostics(self) -> str:
         """Return the line to show to the user: what went wrong, followed by the advice."""

@@ -1,4 +1,4 @@
-"""Merkle trees over a list of leaves, with inclusion and consistency proofs, as in Certificate Transparency.
+"""Merkle trees over a list of leaves, with inclusion proofs, as in Certificate Transparency.
 
 The functions here take a list of leaf hashes and compute the tree from scratch. The stored tree that grows
 with the chain is in :mod:`.history_tree`.
@@ -99,34 +99,6 @@ class Tree:
         return tuple(proof)
 
 
-def consistency_proof(leaf_hashes: Sequence[bytes], old_size: int) -> tuple[bytes, ...]:
-    """Return the RFC 6962 proof that the tree over the first `old_size` leaves is a prefix of this one.
-
-    The proof is empty if `old_size` is 0 or the full size. Raises ValueError if it is out of range.
-    """
-    size = len(leaf_hashes)
-    if not 0 <= old_size <= size:
-        raise ValueError(f"old size: expected 0 to {size}, got {old_size}")
-    if old_size == 0:
-        return ()
-    return tuple(_subproof(leaf_hashes, old_size, whole=True))
-
-
-def _subproof(leaves: Sequence[bytes], old_size: int, *, whole: bool) -> list[bytes]:
-    """Compute part of a proof that an older Merkle tree is a prefix of a newer one (SUBPROOF in RFC 6962).
-
-    `leaves` are those of one subtree, and the first `old_size` of them belong to the older tree. `whole` is
-    True if they make up the entire older tree, whose root the verifier already knows.
-    """
-    size = len(leaves)
-    if old_size == size:
-        return [] if whole else [root(leaves)]
-    split = 1 << ((size - 1).bit_length() - 1)
-    if old_size <= split:
-        return [*_subproof(leaves[:split], old_size, whole=whole), root(leaves[split:])]
-    return [*_subproof(leaves[split:], old_size - split, whole=False), root(leaves[:split])]
-
-
 def _check_hashes(what: str, hashes: Sequence[bytes]) -> None:
     """Raise ProofError if one of `hashes` is not 32 bytes long.
 
@@ -165,63 +137,3 @@ def check_inclusion(*, leaf: bytes, index: int, size: int, proof: Sequence[bytes
         raise ProofError("inclusion proof length", expected="siblings up to the root", got=len(proof))
     if computed != root:
         raise ProofError("inclusion proof", expected=f"root {root.hex()}", got=computed.hex())
-
-
-def check_consistency(
-    *, old_size: int, new_size: int, old_root: bytes, new_root: bytes, proof: Sequence[bytes]
-) -> None:
-    """Raise ProofError unless the old tree is a prefix of the new one (RFC 9162, 2.1.4.2).
-
-    If the old size is 0 or equals the new size, the proof must be empty and only the roots are checked.
-    """
-    if not 0 <= old_size <= new_size:
-        raise ProofError("consistency proof sizes", expected=f"old size 0 to {new_size}", got=old_size)
-    _check_hashes("consistency proof", (old_root, new_root, *proof))
-    for size, given in ((old_size, old_root), (new_size, new_root)):
-        if size == 0 and given != EMPTY_ROOT:
-            raise ProofError("consistency proof", expected=EMPTY_ROOT.hex(), got=given.hex())
-    if old_size in (0, new_size):
-        if proof:
-            raise ProofError("consistency proof length", expected=0, got=len(proof))
-        if old_size == new_size and old_root != new_root:
-            raise ProofError("consistency proof", expected=new_root.hex(), got=old_root.hex())
-        return
-    old_computed, new_computed = _fold_consistency(old_size, new_size, old_root, proof)
-    if old_computed != old_root:
-        raise ProofError("consistency proof", expected=f"old root {old_root.hex()}", got=old_computed.hex())
-    if new_computed != new_root:
-        raise ProofError("consistency proof", expected=f"new root {new_root.hex()}", got=new_computed.hex())
-
-
-def _fold_consistency(
-    old_size: int, new_size: int, old_root: bytes, proof: Sequence[bytes]
-) -> tuple[bytes, bytes]:
-    """Recompute the roots of an older and a newer Merkle tree from the proof that one is a prefix of the other.
-
-    Return (old root, new root). The sizes must satisfy 0 < `old_size` < `new_size`.
-    """
-    # An old tree that is perfect is itself the first node of the path, so the proof leaves it out.
-    path = list(proof) if old_size & (old_size - 1) else [old_root, *proof]
-    if not path:
-        raise ProofError("consistency proof length", expected="at least 1", got=0)
-    position, last = old_size - 1, new_size - 1
-    while position & 1:
-        position >>= 1
-        last >>= 1
-    old_computed = new_computed = path[0]
-    for sibling in path[1:]:
-        if last == 0:
-            raise ProofError("consistency proof length", expected="no more nodes at the root", got=len(proof))
-        if position & 1 or position == last:
-            old_computed = node_hash(sibling, old_computed)
-            new_computed = node_hash(sibling, new_computed)
-            while not position & 1 and position:
-                position >>= 1
-                last >>= 1
-        else:
-            new_computed = node_hash(new_computed, sibling)
-        position >>= 1
-        last >>= 1
-    if last:
-        raise ProofError("consistency proof length", expected="nodes up to the root", got=len(proof))
-    return old_computed, new_computed

@@ -324,10 +324,8 @@ The `code` of an error is either the name of a protocol rule or one of the follo
 | status | code | meaning |
 |---|---|---|
 | 400 | `bad-request` | A parameter has an invalid value. |
-| 400 | `unknown-parameter` | The route did not recognise a query parameter, so nothing was done. `/v1/marked-images` and \
-`/v1/references` refuse every unknown parameter. Other routes that write refuse `private`, `unpublished`, `encrypt`, \
-`publish` and near misses such as `privat` or `isPrivate=true`, and ignore the rest with a warning in `warnings` and \
-in the header `Facechain-Warning`. Routes that only read ignore all unknown parameters, except that the `faces` route refuses near misses. |
+| 400 | `unknown-parameter` | The route did not recognise a query parameter, so nothing was done. Routes that write \
+refuse every unknown parameter. Routes that only read ignore all unknown parameters, except that the `faces` route refuses near misses. |
 | 400 | `decode-error` | The body is not in the canonical binary form. |
 | 400 | `image-…` | The file cannot be registered. |
 | 400 | `watermark-impossible` | No watermark could be read back from the image. Add `watermark_optional=true` to \

@@ -6,11 +6,9 @@ Web pages of other origins can read responses only if the setting `api_origins` 
 
 from __future__ import annotations
 
-import json
 import logging
 import time
 from typing import Final
-from urllib.parse import quote
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
@@ -52,18 +50,6 @@ WRITE_PARAMETERS: Final = {
 
 A request with any other parameter is rejected, because a write made with a misspelt option cannot be undone.
 """
-LENIENT_PATHS: Final = frozenset(
-    {
-        *("/v1/statements", "/v1/images", "/v1/peers", "/v1/bans"),
-        *("/v1/objects", "/v1/objects/{hash}", "/v1/objects/missing"),
-    }
-)
-"""Paths of the routes that write, but ignore an unknown query parameter with a warning instead of rejecting it.
-
-Release 0.2.0 ignored unknown parameters on these routes, and its clients must keep working.
-"""
-WARNING_HEADER: Final = "Facechain-Warning"
-IGNORED_CHARACTERS_MAX: Final = 200
 OPEN_PATHS: Final = frozenset({"/healthz"})
 LANE_OF_PATH: Final = {"/healthz": Lane.STATUS, "/v1/status": Lane.STATUS, "/metrics": Lane.UPKEEP}
 EVENTS_PATH: Final = "/v1/events"
@@ -101,27 +87,11 @@ def _route_name(request: web.Request) -> str:
     return "unknown" if resource is None else resource.canonical
 
 
-def _check_parameters(request: web.Request) -> list[str]:
-    """Check the query parameters of a request that changes something, and return the names of unknown ones to ignore.
-
-    Most routes ignore none: they raise `ApiProblem` 400 for an unknown parameter.
-    """
-    path = _route_name(request)
-    known = WRITE_PARAMETERS.get((request.method, path))
-    return [] if known is None else check_query_names(request, known, lenient=path in LENIENT_PATHS)
-
-
-def _warn_of_ignored(response: web.StreamResponse, names: list[str]) -> None:
-    """Warn the client that the query parameters `names` were ignored.
-
-    The warning goes into a response header and, if the body is a JSON object, into its field `warnings`.
-    """
-    listed = ", ".join(quote(name, errors="replace") for name in names)[:IGNORED_CHARACTERS_MAX]
-    response.headers[WARNING_HEADER] = warning = f"unknown query parameters were ignored: {listed}"
-    if isinstance(response, web.Response) and response.content_type == "application/json" and response.text:
-        content = json.loads(response.text)
-        if isinstance(content, dict):
-            response.text = json.dumps({**content, "warnings": [*content.get("warnings", ()), warning]})
+def _check_parameters(request: web.Request) -> None:
+    """Raise `ApiProblem` 400 if a request that changes something has an unknown query parameter."""
+    known = WRITE_PARAMETERS.get((request.method, _route_name(request)))
+    if known is not None:
+        check_query_names(request, known)
 
 
 @web.middleware
@@ -132,10 +102,8 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
     context.load.asking.add(request.protocol)
     try:
         _check_access(request, context)
-        ignored = _check_parameters(request)
+        _check_parameters(request)
         response = not_modified_or(request, await _run(request, handler, context))
-        if ignored:
-            _warn_of_ignored(response, ignored)
     except ApiProblem as problem:
         response = problem.response()
     except web.HTTPException as error:

@@ -30,7 +30,7 @@ SETTINGS: Final = (
     (M_ARENA_MAX, 2),
 )
 
-_log = logging.getLogger("facechain.node.malloc_tuning")  # the name that operators configure
+_log = logging.getLogger(__name__)
 
 
 def tune_malloc() -> bool:

@@ -35,7 +35,7 @@ from facechain.node.store.schema import PROBE_KEY, Table
 from .active_chain import ActiveChain
 from .block_template import Template
 from .checkpoint_votes import votes_among
-from .listeners import Listeners, ListenerSlot, call_logging_errors
+from .listeners import Listeners, call_logging_errors
 from .net_tip_change import UpdateAccumulator
 from .relayed_statements import Relayed, StatementIntake
 from .templates_on_unwritten_blocks import SpeculativeTemplates
@@ -103,10 +103,6 @@ def _to_completion(
 
 class ChainWriter:
     """The only writer of a chain and its mempool. Create it with :meth:`open` and use it with `async with`."""
-
-    on_trouble: ListenerSlot[[]] = ListenerSlot("store_error_changed")
-    on_relayed: ListenerSlot[[Sequence[Relayed]]] = ListenerSlot("relayed")
-    on_blocks: ListenerSlot[[]] = ListenerSlot("blocks_taken")
 
     def __init__(self, chain: ActiveChain, mempool: DurableMempool, clock_ms: Callable[[], int]) -> None:
         self.chain = chain

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, ParamSpec
+from typing import Generic, ParamSpec
 
 P = ParamSpec("P")
 
@@ -22,8 +22,6 @@ class Listeners(Generic[P]):
         """Start with no callbacks. `what` says what they do, such as "relaying statements", for logging their errors."""
         self._what = what
         self._subscribed: list[Callable[P, None]] = []
-        self.slot: Callable[P, None] | None = None
-        """One extra callback, or None. It runs after the subscribed ones, and is set through a :class:`ListenerSlot`."""
 
     def subscribe(self, listener: Callable[P, None]) -> None:
         """Call `listener` at every event from now on."""
@@ -31,28 +29,8 @@ class Listeners(Generic[P]):
 
     def notify(self, *event: P.args, **more: P.kwargs) -> None:
         """Call every listener with the event's arguments."""
-        for listener in (*self._subscribed, *filter(None, (self.slot,))):
+        for listener in tuple(self._subscribed):
             call_logging_errors(partial(listener, *event, **more), self._what)
-
-
-class ListenerSlot(Generic[P]):
-    """A descriptor that lets a caller register one event callback by assignment: `chain_writer.on_blocks = callback`.
-
-    New code uses `Listeners.subscribe` instead.
-    """
-
-    def __init__(self, listeners: str) -> None:
-        """Store the assigned callback in the owner's attribute named `listeners`, which is a `Listeners` object."""
-        self._listeners = listeners
-
-    def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:
-        """Return the assigned listener, or a no-op if there is none."""
-        found: Listeners[P] = getattr(owner, self._listeners)
-        return found.slot or (lambda *_event, **_more: None)
-
-    def __set__(self, owner: Any, listener: Callable[P, None]) -> None:
-        """Replace the assigned listener."""
-        getattr(owner, self._listeners).slot = listener
 
 
 def call_logging_errors(callback: Callable[[], None], what: str) -> None:

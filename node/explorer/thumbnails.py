@@ -23,8 +23,8 @@ from facechain.node.api.base.parameters import path_hash
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.api.handlers.server_config_and_context import CONTEXT, context_of
 from facechain.node.base.sized_cache import SizedCache
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.due.regenerated_portraits import Portrait, RegeneratedPortraits
-from facechain.node.wire.session_rules import TokenBucket
 
 SIDE_PIXELS: Final = 256
 """Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""
@@ -79,15 +79,15 @@ class Thumbnails:
 
     kept_bytes: int = KEPT_BYTES
     _kept: SizedCache[bytes, Thumbnail] = field(default_factory=lambda: SizedCache(0))
-    _size: int = 0
-    """Unused. It keeps the constructor's parameters in the same positions as in release 0.2.0."""
     _waiting: int = 0
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     """The node's decoder for uploaded images, shared here so that only one large image is decoded at a time."""
     _drawing: asyncio.Lock = field(default_factory=asyncio.Lock)
-    _draws: TokenBucket = field(default_factory=lambda: TokenBucket(PORTRAITS_PER_MINUTE, time.monotonic()))
+    _draws: TokenBucket = field(
+        default_factory=lambda: TokenBucket.per_minute(PORTRAITS_PER_MINUTE, time.monotonic())
+    )
 
     def __post_init__(self) -> None:
         self._kept = SizedCache(self.kept_bytes)

@@ -1,7 +1,6 @@
 """Reports the state of a running node's S3 bucket, for `facechain doctor` and `facechain node status`.
 
-Both functions take the section `uploads` of the node's status. Nodes up to release 0.14.0 report only whether the
-bucket is available.
+Both functions take the section `uploads` of the node's status.
 """
 
 from __future__ import annotations

@@ -60,8 +60,6 @@ It adds the store's current size to this, because an upgrade needs room for a se
 """
 FREE_INODES_MIN: Final = 50_000
 """`facechain doctor` warns if fewer files than this can be created: about two days of a producer's images."""
-CHECKPOINT_LAG_BLOCKS: Final = 256
-"""Beside a node that reports no overdue registrations, `doctor` warns of a checkpoint that is more blocks old."""
 CONNECT_SECONDS: Final = 3.0
 _NEEDED: Final = frozenset(
     {"store", "objects", "tokens", "node.log", "genesis.json", "config.toml"}
@@ -149,25 +147,6 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]
         yield _port(name, endpoint)
     for peer in config.peers:
         yield probe_peer(peer, CONNECT_SECONDS)
-
-
-def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFinding:
-    """Check the age of the newest checkpoint, for a node up to release 0.7.0, which does not say what is overdue.
-
-    This matters for images registered after the last checkpoint. Their proof files can be verified only by
-    someone who also has the chain's block headers.
-    """
-    advice = Step(
-        Command("facechain checkpoint show"), " lists the administrators whose witnesses are not voting"
-    )
-    if checkpoint_height is None:
-        return warning("checkpoint", "none, so proof files cannot be verified on other machines", advice)
-    found = describe_checkpoint(height, checkpoint_height)
-    if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
-        return warning(
-            "checkpoint", f"{found}; proofs of newer images cannot be verified on other machines", advice
-        )
-    return good("checkpoint", found)
 
 
 def describe_checkpoint(height: int, checkpoint_height: int) -> str:

@@ -30,10 +30,9 @@ from facechain.node.settings.quorum_advice import (
 )
 from facechain.system.role_advice import mining_role_advice
 
-from .doctor_checks import CHECKPOINT_LAG_BLOCKS
 from .doctor_findings import DoctorFinding, good, problem, warning
 
-WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
+WAITING_BLOCKS: Final = 256
 """`facechain doctor` warns about a proposal that still lacks enough administrators' approvals after this many blocks."""
 
 _IF_LOST: Final = Step(
@@ -106,10 +105,7 @@ def examine_mining(
 def examine_splits(
     peers: Iterable[Mapping[str, Any]], data_dir: Path | None = None
 ) -> Iterator[DoctorFinding]:
-    """Report the peers in `GET /v1/peers` that follow another branch.
-
-    Nodes up to release 0.8.0 do not provide this information.
-    """
+    """Report the peers in `GET /v1/peers` that follow another branch."""
     for peer in peers:
         if not (split := peer.get("split")):
             continue

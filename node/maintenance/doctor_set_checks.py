@@ -34,7 +34,7 @@ _ADVICE_BY_STATE: Final = {
     ),
     "oversized": "raise max_image_mib, and restart the node",
     "waiting": "if this persists, add a peer that has the files, or ask the author to list this node in mirror_peers",
-    "no-peer": "add a peer that has the files; peers running 0.9.0 or earlier only serve images of up to 4 MiB",
+    "no-peer": "add a peer that has the files",
     "pruned": PRUNED_SETS,
 }
 
@@ -42,7 +42,7 @@ _ADVICE_BY_STATE: Final = {
 def examine_sets(sets: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
     """Check the field `data_sets` of a node's status.
 
-    The field is empty until the node has counted its sets, and for nodes up to release 0.9.0.
+    The field is empty until the node has counted its sets.
     """
     if not sets:
         return
@@ -84,8 +84,7 @@ def put_back_step(sets: Mapping[str, Any], ids: Collection[str]) -> Step:
     kept_back = [item for item in sets.get("others", ()) if item.get("never_uploaded") and item["id"] in ids]
     if not kept_back:
         return PUT_BACK
-    # Nodes up to release 0.13.0 do not say whether a set has a file list.
-    return PUT_LIST_BACK if any(item.get("has_file_list", True) for item in kept_back) else PUT_SHARED_BACK
+    return PUT_LIST_BACK if any(item["has_file_list"] for item in kept_back) else PUT_SHARED_BACK
 
 
 def set_rows(sets: Mapping[str, Any] | None) -> list[tuple[str, object]]:

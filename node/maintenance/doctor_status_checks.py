@@ -32,7 +32,7 @@ def examine_miner(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 
 
 def examine_status(status: Mapping[str, Any], data_dir: Path | None = None) -> Iterator[DoctorFinding]:
-    """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
+    """Check the answer of `GET /v1/status`."""
     growth = list(examine_growth(status, data_dir))
     yield from growth
     # A stale tip's reason already has the claim. It is unverified, so by itself it is no reason for a warning.

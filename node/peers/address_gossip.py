@@ -18,15 +18,13 @@ from facechain.node.peers.rules.address_relay import relay_targets
 from facechain.node.peers.rules.clock_offsets import ClockOffsets
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.wire.address_groups import may_advertise
-from facechain.node.wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
+from facechain.node.wire.messages import Address, Addresses, Clock, GetAddresses, ShareAddresses
 
 from .peer_link_and_send_queue import PeerLink
 
 CLOCK_WARNING_INTERVAL_MS: Final = 600_000
 """Minimum interval between log warnings that this node's clock is wrong."""
 
-_CLOCK_VERSION: Final = BY_TYPE[Clock].since
-_SHARING_VERSION: Final = BY_TYPE[ShareAddresses].since
 
 _log = logging.getLogger(__name__)
 
@@ -60,13 +58,10 @@ class AddressGossip:
 
         An outbound peer is asked for addresses. For an inbound peer, its listening address is recorded.
         """
-        actions: list[Action] = []
-        if link.connection.peer.version >= _CLOCK_VERSION:
-            actions.append(Send(link.id, Clock(time_ms=self._clock_ms())))
+        actions: list[Action] = [Send(link.id, Clock(time_ms=self._clock_ms()))]
         if link.blocks_only:
             return actions
-        if self._shares(link):
-            actions += self._advertise(link)
+        actions += self._advertise(link)
         if link.dialed is not None:
             link.allowance.on_asked()
             return [*actions, Send(link.id, GetAddresses())]
@@ -76,7 +71,10 @@ class AddressGossip:
         """Replace the addresses at which peers can reach this node, and announce one of them to each peer."""
         self._own_addresses = addresses
         return [
-            action for link in self._links.values() if self._shares(link) for action in self._advertise(link)
+            action
+            for link in self._links.values()
+            if not link.blocks_only
+            for action in self._advertise(link)
         ]
 
     def _advertise(self, link: PeerLink) -> Sequence[Action]:
@@ -149,7 +147,7 @@ class AddressGossip:
         peers = {
             link.id: link.connection.remote[0]
             for link in self._links.values()
-            if link.id != source.id and self._shares(link)
+            if link.id != source.id and not link.blocks_only
         }
         return [
             Send(peer, ShareAddresses(addresses=(address,)))
@@ -157,7 +155,3 @@ class AddressGossip:
             for peer in relay_targets(address, list(peers), self._book.secret, self._clock_ms())
             if may_advertise(peers[peer], address.host)
         ]
-
-    @staticmethod
-    def _shares(link: PeerLink) -> bool:
-        return not link.blocks_only and link.connection.peer.version >= _SHARING_VERSION

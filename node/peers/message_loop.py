@@ -274,10 +274,7 @@ class MessageLoop:
         try:
             now = time.monotonic()
             self.perform(self._gossip.on_connected(link))
-            version = link.connection.peer.version
-            self.perform(
-                self.sync.on_connected(link.id, now, outbound=link.dialed is not None, version=version)
-            )
+            self.perform(self.sync.on_connected(link.id, now, outbound=link.dialed is not None))
             self.sync.clocks[link.id].is_transferring = link.connection.is_transferring
             self.sync.clocks[link.id].may_be_alive = link.connection.may_be_alive
             waiting = (*self._chain_writer.mempool.pool.leaves(), *self._chain_writer.chain.votes.told())
@@ -287,7 +284,7 @@ class MessageLoop:
                 is_named = partial(
                     self._door.is_in_settings, link.connection.remote[0], link.node_key, link.dialed
                 )
-                self.images.on_connected(link.id, version=version, address=host, is_named=is_named)
+                self.images.on_connected(link.id, address=host, is_named=is_named)
             while True:
                 message = await link.connection.receive()
                 self.perform(await self._dispatcher.take(link, message))

@@ -24,7 +24,6 @@ from typing import Any, Final
 
 from facechain.consensus.base.exit_codes import CodedError, ExitCode, truncate
 from facechain.media.dataset.link import is_public_address
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from facechain.system.files.bounded_read import read_bounded
 from facechain.system.users import real_uid
@@ -70,6 +69,8 @@ FOREIGN_VARIABLES: Final = ("START_", "CONFIG", "PORT", "SERVICE_")
 Such variables are ignored instead of being reported as unknown settings. They are options of commands, or are
 set by Docker and Kubernetes for a service called facechain-node.
 """
+IGNORED_SETTING: Final = "wire_version"
+"""A setting that stored configurations may contain. It has no effect, because there is only one wire version."""
 
 MAX_FILE_BYTES: Final = 2**20
 GOT_CHARACTERS_MAX: Final = 80
@@ -211,11 +212,6 @@ class NodeConfig:
     )
     deny: tuple[PeerPattern, ...] = _setting(
         (), listed(PATTERN), "peers that the node never connects to or accepts connections from"
-    )
-    wire_version: int = _setting(
-        PROTOCOL_VERSIONS[1],
-        whole(*PROTOCOL_VERSIONS),
-        "the highest version of the wire protocol that the node uses",
     )
     mirror: bool = _setting(
         default=False,
@@ -527,7 +523,7 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
     names = {f"{ENVIRONMENT_PREFIX}{key.upper()}": key for key in SETTINGS}
     values = {}
     for name, text in environment.items():
-        if not name.startswith(ENVIRONMENT_PREFIX):
+        if not name.startswith(ENVIRONMENT_PREFIX) or name == ENVIRONMENT_PREFIX + IGNORED_SETTING.upper():
             continue
         if name not in names and name.removeprefix(ENVIRONMENT_PREFIX).startswith(FOREIGN_VARIABLES):
             continue
@@ -558,6 +554,7 @@ def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
     except (ValueError, RecursionError) as error:
         # Besides TOMLDecodeError, this catches a number of 5,000 digits, or 1,000 nested brackets.
         raise SettingsError(f"{path} is not valid TOML: {error}") from error
+    table.pop(IGNORED_SETTING, None)
     for key, value in table.items():
         if isinstance(value, dict):
             raise SettingsError(

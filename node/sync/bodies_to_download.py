@@ -11,7 +11,7 @@ from itertools import islice
 
 from facechain.consensus.chain import HeaderNode
 
-from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, pending_checkpoint_of
+from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer
 
 
 class ChainPath:
@@ -74,7 +74,7 @@ class BodiesToDownload:
         chain needs only the configured minimum of work.
         """
         chain = self._chain
-        pending = pending_checkpoint_of(chain)
+        pending = chain.pending_checkpoint
         pending_node = None if pending is None else pending.node
         least, candidates = chain.tree.tip.chainwork + 1, (state.best, state.shown)
         if (

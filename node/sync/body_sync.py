@@ -90,7 +90,7 @@ class BodySync(BodyRequester):
         is_better = node.chainwork > self._chain.tree.tip.chainwork
         has_room = len(state.in_flight) < self._limits.in_flight_per_peer
         is_fresh = node.hash not in self.downloads and self._may_ask(peer, node, now)
-        if not (is_better and has_room and is_fresh and state.has_get_leaves):
+        if not (is_better and has_room and is_fresh):
             return self.schedule(now)
         return [self._ask_leaves(peer, sealed, now)]
 

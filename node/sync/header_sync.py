@@ -22,7 +22,7 @@ from facechain.node.wire.messages import GetHeaders, Headers
 
 from .actions import Action, DropPeer, PeerId, Punish, Send
 from .equivocation import Equivocations
-from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, penalty_for, pending_checkpoint_of
+from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, penalty_for
 from .low_work_header_check import ChainChanged, ChainEnded, HeaderRules, Presync, check_own_work
 
 ZERO_HASH = bytes(32)
@@ -79,7 +79,7 @@ class HeaderSync:
         tip = self._chain.tree.tip
         last = tip.chainwork - (0 if tip.parent is None else tip.parent.chainwork)
         near_tip = tip.chainwork - min(tip.chainwork, self._limits.margin_blocks * last)
-        pending = pending_checkpoint_of(self._chain)
+        pending = self._chain.pending_checkpoint
         if pending is not None and pending.is_away:
             near_tip = 0
         return max(self._limits.minimum_chainwork, near_tip)

@@ -241,8 +241,6 @@ class SyncPeer:
     high_bandwidth: bool = False
     """Whether the peer wants block announcements to include the statements' leaf hashes."""
     outbound: bool = False
-    has_get_leaves: bool = False
-    """Whether the peer's protocol version supports `GetLeaves`."""
     presync: Presync | None = None
     """The running check of whether this peer's chain of headers has enough proof of work to be stored, or None."""
     is_ahead: bool = False
@@ -329,15 +327,6 @@ class SyncPeer:
     def note_known(self, block_hash: bytes, limit: int) -> None:
         """Record that the peer knows a block, keeping only the latest `limit` hashes."""
         put_bounded(self.known, block_hash, None, limit, refresh=True)
-
-
-def pending_checkpoint_of(chain: ChainPort) -> PendingCheckpoint | None:
-    """Return `chain.pending_checkpoint`. A `ChainPort` that was written for an earlier release calls it `call`."""
-    try:
-        return chain.pending_checkpoint
-    except AttributeError:
-        pending: PendingCheckpoint | None = chain.call  # type: ignore[attr-defined]
-        return pending
 
 
 def penalty_for(peer: PeerId, error: ConsensusError) -> Action:

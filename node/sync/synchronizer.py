@@ -31,7 +31,6 @@ from facechain.consensus.chain import HeaderNode
 from facechain.consensus.statement import Statement
 from facechain.node.wire.limits import MAX_BODY_LEAVES
 from facechain.node.wire.messages import (
-    BY_TYPE,
     AnnounceBlock,
     BodyChunk,
     GetBody,
@@ -56,7 +55,6 @@ from .limits_and_peer_state import (
     SyncLimits,
     SyncPeer,
     penalty_for,
-    pending_checkpoint_of,
 )
 from .low_work_header_check import HeaderRules
 from .relay_counts import RelayCounts, announcement_bytes
@@ -107,21 +105,18 @@ class Synchronizer:
 
     # Connections.
 
-    def on_connected(
-        self, peer: PeerId, now: float, *, outbound: bool = False, version: int = 1
-    ) -> list[Action]:
+    def on_connected(self, peer: PeerId, now: float, *, outbound: bool = False) -> list[Action]:
         """Start synchronising with a newly connected peer.
 
         The returned actions report this node's tip to the peer and ask it for headers. This node also wants a
         few peers to list the statements' hashes when they announce a block. If too few do, the actions ask
-        more peers for that. `version` is the wire protocol version of this connection.
+        more peers for that.
         """
         self.clocks[peer] = ReplyClock()
         self._peers[peer] = SyncPeer(
             clock=self.clocks[peer],
             timeout=self._limits.body_timeout,
             outbound=outbound,
-            has_get_leaves=version >= BY_TYPE[GetLeaves].since,
         )
         return [Send(peer, self.status()), *self._fill_announcers(), self.headers.ask(peer, now)]
 
@@ -407,7 +402,7 @@ class Synchronizer:
         All peers are asked for headers at intervals, until one of them reports a chain that contains the
         block.
         """
-        pending = pending_checkpoint_of(self._chain)
+        pending = self._chain.pending_checkpoint
         if pending is None or not pending.is_away:
             self._seek_at = 0.0
             return []

@@ -77,7 +77,7 @@ class PeerConnection:
         self.peer = peer
         self.remote = remote
         """The peer's IP address and port."""
-        self.session = Session(time.monotonic(), peer.version)
+        self.session = Session(time.monotonic())
         """The protocol state, with traffic counters and round-trip times. Callers must not modify it."""
         self._websocket = websocket
         # Kept, because aiohttp forgets its transport when the peer is gone.

@@ -1,4 +1,4 @@
-"""Defines the frames with which a peer sends the genesis to a new node, from wire version 5 on.
+"""Defines the frames with which a peer sends the genesis to a new node.
 
 The new node opens a WebSocket at /genesis, and both sides run the usual handshake with a network id of zeros.
 The handshake authenticates the new node's key, so the peer can apply its allow list, deny list and bans. The
@@ -20,7 +20,6 @@ from .limits import HASH_BYTES
 from .messages import BY_TYPE, Disconnect
 
 GENESIS_PATH: Final = "/genesis"
-GENESIS_SINCE_VERSION: Final = 5
 ANY_NETWORK: Final = bytes(HASH_BYTES)
 """The network id used in the handshake at /genesis.
 
@@ -41,15 +40,6 @@ class GenesisOffer:
         """Return the answer to a new node that has proved its key."""
         refusal = self.refusal(host, node_key)
         return self.encoded if refusal is None else disconnect_frame(*refusal)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class GenesisAnswer:
-    """A peer's network id and genesis. The caller must still check that this is the intended network."""
-
-    network_id: bytes
-    genesis: Genesis | None
-    """None if the peer is too old to send it."""
 
 
 def read_genesis_frame(frame: bytes) -> Genesis:

@@ -38,7 +38,7 @@ from .errors import (
 )
 from .messages import Disconnect, HandshakeRole, Hello, Message, Proof, Service
 
-PROTOCOL_VERSIONS: Final = (1, 5)
+PROTOCOL_VERSIONS: Final = (5, 5)
 """The lowest and highest wire protocol versions that this software supports."""
 
 _PURPOSE: Final = {

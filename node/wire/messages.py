@@ -59,10 +59,7 @@ class Missing(IntEnum):
     BODY = 0
     STATEMENT = 1
     LEAVES = 2
-    """What is missing is the list of hashes of a block's statements, which `GetLeaves` asked for.
-
-    This value exists since version 3 of the wire protocol.
-    """
+    """What is missing is the list of hashes of a block's statements, which `GetLeaves` asked for."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,7 +137,7 @@ class SendAnnouncements:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Clock:
-    """The sender's current time, sent as its first message after the handshake. Since wire version 2."""
+    """The sender's current time, sent as its first message after the handshake."""
 
     time_ms: U64
 
@@ -224,7 +221,7 @@ class GetLeaves:
     """Ask for the hashes of a block's statements, without the statements. The reply is Leaves or NotFound.
 
     This is used when a block was announced by its header alone and its statements are probably in the
-    mempool. Since wire version 3.
+    mempool.
     """
 
     block_hash: Hash
@@ -295,14 +292,14 @@ class Addresses:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareAddresses:
-    """Unsolicited addresses: the sender's own, or ones that it recently learned. Since wire version 2."""
+    """Unsolicited addresses: the sender's own, or ones that it recently learned."""
 
     addresses: Annotated[tuple[Address, ...], RowsField(Address, limits.MAX_SHARED_ADDRESSES)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetHeldFiles:
-    """Ask a peer which of the image files registered in a block it can provide. Since wire version 4.
+    """Ask a peer which of the image files registered in a block it can provide.
 
     Only the images of public batches count. They are numbered from 0 across the whole block, in the order in
     which it lists them. The answer begins with image number `start`.
@@ -359,7 +356,7 @@ SIZE_BYTES: Final = 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetSetFiles:
-    """Ask for files of a published set by their SHA-256. The reply is one SetFiles. Since wire version 5.
+    """Ask for files of a published set by their SHA-256. The reply is one SetFiles.
 
     `batch` is the id of the first part of the batch that has attached the files, or `IMAGES`. `start` is the number of
     bytes to skip in the first file. Several requests may be open, and they are answered in order.
@@ -436,8 +433,6 @@ class MessageSpec:
     replies: tuple[type[Message], ...]
     """The message types that can answer this one. Each request gets exactly one reply."""
     phase: Phase
-    since: int
-    """The first wire protocol version that has this message type."""
 
     @property
     def name(self) -> str:
@@ -451,8 +446,6 @@ def _row(
     per_minute: int,
     replies: tuple[type[Message], ...] = (),
     phase: Phase = Phase.SESSION,
-    *,
-    since: int = 1,
 ) -> MessageSpec:
     return MessageSpec(
         number=number,
@@ -461,7 +454,6 @@ def _row(
         per_minute=per_minute,
         replies=replies,
         phase=phase,
-        since=since,
     )
 
 
@@ -473,27 +465,27 @@ MESSAGES: Final[tuple[MessageSpec, ...]] = (
     _row(0x11, Pong, 60),
     _row(0x12, Status, 6000),
     _row(0x13, SendAnnouncements, 60),
-    _row(0x14, Clock, 2, since=2),
+    _row(0x14, Clock, 2),
     _row(0x20, GetHeaders, 1200, (Headers,)),
     _row(0x21, Headers, 1200),
     _row(0x22, GetBody, 24_000, (BodyChunk, NotFound)),
     _row(0x23, BodyChunk, 24_000),
     _row(0x24, AnnounceBlock, 12_000),
-    _row(0x25, GetLeaves, 12_000, (Leaves, NotFound), since=3),
-    _row(0x26, Leaves, 12_000, since=3),
+    _row(0x25, GetLeaves, 12_000, (Leaves, NotFound)),
+    _row(0x26, Leaves, 12_000),
     _row(0x30, Inventory, 12_000),
     _row(0x31, GetStatements, 24_000, (Statements, NotFound)),
     _row(0x32, Statements, 24_000),
     _row(0x33, NotFound, 60_000),
     _row(0x40, GetAddresses, 12, (Addresses,)),
     _row(0x41, Addresses, 12),
-    _row(0x42, ShareAddresses, 60, since=2),
-    _row(0x50, GetHeldFiles, 6000, (HeldFiles,), since=4),
-    _row(0x51, HeldFiles, 6000, since=4),
-    _row(0x52, GetFiles, 6000, (Files,), since=4),
-    _row(0x53, Files, 6000, since=4),
-    _row(0x54, GetSetFiles, 60_000, (SetFiles,), since=5),
-    _row(0x55, SetFiles, 60_000, since=5),
+    _row(0x42, ShareAddresses, 60),
+    _row(0x50, GetHeldFiles, 6000, (HeldFiles,)),
+    _row(0x51, HeldFiles, 6000),
+    _row(0x52, GetFiles, 6000, (Files,)),
+    _row(0x53, Files, 6000),
+    _row(0x54, GetSetFiles, 60_000, (SetFiles,)),
+    _row(0x55, SetFiles, 60_000),
 )
 """The specification of every message type."""
 

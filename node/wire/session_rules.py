@@ -14,10 +14,10 @@ from types import MappingProxyType
 from typing import Final
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.node.base.token_bucket import TokenBucket
 
 from .codec import decode_fields, encode, frame_spec
 from .errors import DisconnectReason, PeerFault
-from .handshake import PROTOCOL_VERSIONS
 from .limits import PACE_SHARE
 from .messages import (
     BY_TYPE,
@@ -35,14 +35,6 @@ from .messages import (
     Pong,
 )
 
-_SECONDS_PER_MINUTE: Final = 60.0
-
-SHORTEST_WAIT_SECONDS: Final = 0.001
-"""Shortest time that a sender waits when it has reached a rate limit.
-
-A shorter wait could be lost to floating-point rounding, and the sender would then retry in a busy loop.
-"""
-
 _ANSWERS: Final[Mapping[type[Message], tuple[type[Message], ...]]] = MappingProxyType(
     {reply: tuple(row.message for row in MESSAGES if reply in row.replies) for reply in REPLIES}
 )
@@ -53,48 +45,15 @@ _MISSING_FROM: Final[Mapping[Missing, type[Message]]] = MappingProxyType(
 )
 
 
-class TokenBucket:
-    """A rate limiter that starts with `per_minute` tokens and refills to that capacity in one minute."""
-
-    __slots__ = ("_filled_at", "_per_second", "_size", "_tokens")
-
-    def __init__(self, per_minute: float, now: float) -> None:
-        self._size = max(per_minute, 1.0)
-        self._per_second = per_minute / _SECONDS_PER_MINUTE
-        self._tokens = self._size
-        self._filled_at = now
-
-    def take(self, now: float) -> bool:
-        """Take one token and return True, or return False if none is available."""
-        self._fill(now)
-        if self._tokens < 1.0:
-            return False
-        self._tokens -= 1.0
-        return True
-
-    def seconds_until_next(self, now: float) -> float:
-        """Return the seconds until a token is available, or 0 if one is now.
-
-        Any wait is at least `SHORTEST_WAIT_SECONDS`.
-        """
-        self._fill(now)
-        if self._tokens >= 1.0:
-            return 0.0
-        return max(SHORTEST_WAIT_SECONDS, (1.0 - self._tokens) / self._per_second)
-
-    def _fill(self, now: float) -> None:
-        self._tokens = min(self._size, self._tokens + max(0.0, now - self._filled_at) * self._per_second)
-        self._filled_at = max(now, self._filled_at)
-
-
 class Session:
     """The protocol state of one connection after its handshake: rate limits, open requests and pings."""
 
-    def __init__(self, now: float, version: int = PROTOCOL_VERSIONS[1]) -> None:
-        """Start the session at monotonic time `now`, with the negotiated wire protocol `version`."""
-        self.version = version
-        self._accepts = {row.message: TokenBucket(row.per_minute, now) for row in MESSAGES}
-        self._sends = {row.message: TokenBucket(row.per_minute * PACE_SHARE, now) for row in MESSAGES}
+    def __init__(self, now: float) -> None:
+        """Start the session at monotonic time `now`."""
+        self._accepts = {row.message: TokenBucket.per_minute(row.per_minute, now) for row in MESSAGES}
+        self._sends = {
+            row.message: TokenBucket.per_minute(row.per_minute * PACE_SHARE, now) for row in MESSAGES
+        }
         self._awaited: Counter[type[Message]] = Counter()
         self._ping: tuple[int, float] | None = None
         self.round_trip_seconds: float | None = None
@@ -118,16 +77,11 @@ class Session:
     def outgoing(self, message: Message, now: float) -> bytes:
         """Encode a message for sending to the peer. If it is a request, remember that a reply is now expected.
 
-        Raises ValueError if the message cannot be encoded, belongs to the handshake, or does not exist in the
-        wire protocol version that the two nodes agreed on.
+        Raises ValueError if the message cannot be encoded or belongs to the handshake.
         """
         kind = type(message)
         if BY_TYPE[kind].phase is Phase.HANDSHAKE:
             raise ValueError(f"{kind.__name__}: expected a message of the session, got one of the handshake")
-        if BY_TYPE[kind].since > self.version:
-            raise ValueError(
-                f"{kind.__name__}: expected a message of wire version {self.version}, got a later one"
-            )
         frame = encode(message)
         self._sends[kind].take(now)
         if BY_TYPE[kind].replies:
@@ -163,11 +117,6 @@ class Session:
         return message
 
     def _check_phase(self, spec: MessageSpec) -> None:
-        if spec.since > self.version:
-            raise PeerFault(
-                DisconnectReason.UNKNOWN_MESSAGE,
-                f"expected a message type of wire version {self.version}, got {spec.name} of version {spec.since}",
-            )
         if spec.phase is Phase.HANDSHAKE:
             raise PeerFault(
                 DisconnectReason.UNEXPECTED_MESSAGE, f"expected no {spec.name} after the handshake, got one"

@@ -27,6 +27,7 @@ from aiohttp import WSMsgType, web
 from yarl import URL
 
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.params import Genesis
 from facechain.node.base.connection_garbage import CONNECTION_GARBAGE
 
 from .address_groups import host_and_port
@@ -43,13 +44,10 @@ from .errors import (
     ListenFailed,
     SelfConnection,
     WireError,
-    WrongNetwork,
 )
 from .genesis_exchange import (
     ANY_NETWORK,
     GENESIS_PATH,
-    GENESIS_SINCE_VERSION,
-    GenesisAnswer,
     GenesisOffer,
     read_genesis_frame,
 )
@@ -135,33 +133,20 @@ async def connect(
 
 async def request_genesis(
     host: str, port: int, *, local: LocalNode, timeouts: Timeouts = DEFAULT_TIMEOUTS
-) -> GenesisAnswer:
+) -> Genesis:
     """Ask a peer for the genesis of its network. The network id of `local` is ignored.
 
-    If the peer is too old to send its genesis, this function sends it a Hello with a network id of zeros. The
-    peer refuses the Hello, and names its own network in the refusal. Peers do not ban a node for such a
-    Hello.
+    The caller must still check that this is the intended network.
 
     Raises:
         ConnectFailed: the address is unreachable, TLS failed, or it is not a facechain peer port.
         HandshakeError: the peer refused this node, or did not send a valid genesis in time.
     """
-    newcomer = replace(local, network_id=ANY_NETWORK)
-    try:
-        async with _dialled(host, port, GENESIS_PATH, timeouts) as websocket:
-            await _initiate(websocket, newcomer, timeouts)
-            genesis = read_genesis_frame(await _receive_within(websocket, timeouts.handshake_seconds))
-            await websocket.close()
-            return GenesisAnswer(network_id=genesis.network_id, genesis=genesis)
-    except ConnectFailed as error:
-        if not isinstance(error.__cause__, aiohttp.WSServerHandshakeError):
-            raise
-    try:
-        async with _dialled(host, port, PATH, timeouts) as websocket:
-            await _initiate(websocket, newcomer, timeouts)
-    except WrongNetwork as refusal:
-        return GenesisAnswer(network_id=refusal.got, genesis=None)
-    raise HandshakeProtocolError("expected the id of the peer's network, got zeros")
+    async with _dialled(host, port, GENESIS_PATH, timeouts) as websocket:
+        await _initiate(websocket, replace(local, network_id=ANY_NETWORK), timeouts)
+        genesis = read_genesis_frame(await _receive_within(websocket, timeouts.handshake_seconds))
+        await websocket.close()
+        return genesis
 
 
 @contextlib.asynccontextmanager
@@ -300,7 +285,7 @@ class Listener:
         self._make_room = make_room
         self._limits = limits
         self._timeouts = timeouts
-        self._genesis = genesis if local.versions[1] >= GENESIS_SINCE_VERSION else None
+        self._genesis = genesis
         self._pending: dict[object, _Pending] = {}
         self._places = PendingSockets(
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source

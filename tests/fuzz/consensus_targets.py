@@ -194,21 +194,16 @@ def _read_merkle_proof(data: bytes) -> None:
     """First sizes and index, then hashes: the input as both kinds of proofs."""
     index, size = int.from_bytes(data[:8], "big"), int.from_bytes(data[8:16], "big")
     hashes = [data[start : start + HASH] for start in range(16, len(data), HASH)] or [b""]
-    try:
-        merkle.check_inclusion(leaf=hashes[0], index=index, size=size, proof=hashes[1:-1], root=hashes[-1])
-    except ProofError:
-        merkle.check_consistency(
-            old_size=index, new_size=size, old_root=hashes[0], new_root=hashes[-1], proof=hashes[1:-1]
-        )
+    merkle.check_inclusion(leaf=hashes[0], index=index, size=size, proof=hashes[1:-1], root=hashes[-1])
 
 
 def _merkle_seeds() -> tuple[bytes, ...]:
     leaves = [merkle.leaf_hash(bytes([number])) for number in range(7)]
     sizes = (3).to_bytes(8, "big") + (7).to_bytes(8, "big")
-    path = merkle.consistency_proof(leaves, 3)
+    path = merkle.inclusion_proof(leaves, 3)
     return (
         (0).to_bytes(8, "big") + (1).to_bytes(8, "big") + leaves[0],
-        sizes + b"".join((merkle.root(leaves[:3]), *path, merkle.root(leaves))),
+        sizes + b"".join((leaves[3], *path, merkle.root(leaves))),
     )
 
 

@@ -344,9 +344,7 @@ def main() -> int:
         help=f"victims without defences at a time, each with honest peers of its own (default: {AT_ONCE})",
     )
     parser.add_argument("--folder", type=Path, help="keep the nodes' folders here (default: removed)")
-    parser.add_argument(
-        "--peer-wire", type=int, help="honest peers are the last release of this wire version"
-    )
+    parser.add_argument("--old-peers", action="store_true", help="honest peers run the previous release")
     parser.add_argument("--list", action="store_true", help="print the table of attacks and end")
     options = parser.parse_args()
     if options.list:
@@ -356,12 +354,10 @@ def main() -> int:
     started = time.monotonic()
     attacks = chosen(options.only)
     with tempfile.TemporaryDirectory(prefix="facechain-hostile-") as scratch:
-        if options.peer_wire:
-            ReleasedPeer.code = old_release(
-                Path(__file__).parents[2], options.peer_wire, Path(scratch) / "old"
-            )
+        if options.old_peers:
+            ReleasedPeer.code = old_release(Path(__file__).parents[2], Path(scratch) / "old")
             if ReleasedPeer.code is None:
-                parser.error(f"no release with wire version {options.peer_wire} is in this clone")
+                parser.error("the previous release is not in this clone")
         items = asyncio.run(
             run_all(
                 attacks,

@@ -31,7 +31,7 @@ from facechain.cli.errors import CommandError, ExitCode
 from netns import namespaces, watch
 from netns.founding import Network, found
 from netns.manifest import Kind, Perturbation, manifest
-from netns.perturbations import OLD_VERSION, World, perturb
+from netns.perturbations import World, perturb
 from netns.releases import old_release
 
 ROOT: Final = Path(__file__).resolve().parents[2]
@@ -187,15 +187,12 @@ def inside(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
         lan = stack.enter_context(
             namespaces.opened(folder / "disks", outside=options.inside, disk_mib=DISK_MIB)
         )
-        version = options.peer_wire
-        old = old_release(ROOT, version, folder / "old-release") if Kind.OLD_RELEASE in kinds else None
+        old = old_release(ROOT, folder / "old-release") if Kind.OLD_RELEASE in kinds else None
         if old is None and Kind.OLD_RELEASE in kinds:
-            say(f"left out: {Kind.OLD_RELEASE}, as no commit with wire version {version} is in this clone")
+            say(f"left out: {Kind.OLD_RELEASE}, as the previous release is not in this clone")
             kinds.remove(Kind.OLD_RELEASE)
         network = found(folder, lan, options.nodes, seed=options.seed)
-        world = World(
-            network=network, relay_host=lan.add(RELAY), scratch=folder, old_release=old, old_version=version
-        )
+        world = World(network=network, relay_host=lan.add(RELAY), scratch=folder, old_release=old)
         plan = manifest(seed=options.seed, count=options.perturbations, nodes=options.nodes, kinds=kinds)
         check = Check(world, plan)
         asyncio.run(_until_signal(check))
@@ -239,7 +236,6 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--perturbations", type=int, default=30)
     parser.add_argument("--seed", type=int, default=1, help="of the manifest")
     parser.add_argument("--kinds", type=Kind, nargs="+", default=list(Kind), metavar="KIND")
-    parser.add_argument("--peer-wire", type=int, default=OLD_VERSION, help="wire version of the old release")
     parser.add_argument("--list", action="store_true", help="print the manifest and exit")
     parser.add_argument("--dir", type=Path, help="new folder, kept, for the logs; default: a temporary one")
     parser.add_argument("--inside", metavar="NAMESPACE", help=argparse.SUPPRESS)

@@ -45,8 +45,6 @@ MINE: Final = "--mine"
 class Life:
     """How a node is started, when not in the ordinary way."""
 
-    wire_version: int | None = None
-    """Highest version of the wire to speak."""
     code: Path | None = None
     """Folder from which another release of `facechain` is imported."""
     clock: Path | None = None
@@ -88,8 +86,6 @@ class HostNode:
 
     def _spawn(self, life: Life) -> subprocess.Popen[bytes]:
         environment = {}
-        if life.wire_version is not None:
-            environment["FACECHAIN_NODE_WIRE_VERSION"] = str(life.wire_version)
         if life.code is not None:
             environment["PYTHONPATH"] = str(life.code)
         else:  # an earlier release knows no such setting

@@ -20,10 +20,8 @@ class Kind(StrEnum):
     """Two sides that do not reach each other, by iptables."""
     EMPTY_STORE = "empty-store"
     """Started again without its store; identity and keys are kept."""
-    OLD_WIRE = "old-wire"
-    """Speaks the previous wire version for a while, then the present one."""
     OLD_RELEASE = "old-release"
-    """Is the last release with the previous wire version for a while, on a store of its own, then the present one."""
+    """Is the previous release for a while, on a store of its own, then the present one."""
     DISK_FULL = "disk-full"
     """No room on its disk."""
     CLOCK_OFF = "clock-off"
@@ -41,7 +39,6 @@ HOLD_SECONDS: Final = {
     Kind.FREEZE: (10.0, 10.0),
     Kind.PARTITION: (6.0, 14.0),
     Kind.EMPTY_STORE: (0.0, 2.0),
-    Kind.OLD_WIRE: (1.0, 3.0),
     Kind.OLD_RELEASE: (1.0, 3.0),
     Kind.DISK_FULL: (4.0, 10.0),
     Kind.CLOCK_OFF: (2.0, 6.0),

@@ -34,7 +34,6 @@ CLOCK_TOLERANCE_SECONDS: Final = 2.0
 RELAY_PROGRAM: Final = Path(__file__).with_name("relay.py")
 RELAY_OPTIONS: Final = ("--latency-ms", "80", "--bytes-per-second", "65536", "--break-every", "5")
 RELAY_END_SECONDS: Final = 10.0
-OLD_VERSION: Final = PROTOCOL_VERSIONS[1] - 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,8 +44,7 @@ class World:
     relay_host: Host
     scratch: Path
     old_release: Path | None
-    """Where the last release with the wire version `old_version` is, if it is at hand."""
-    old_version: int = OLD_VERSION
+    """Where the previous release is, if it is at hand."""
 
     @property
     def nodes(self) -> tuple[HostNode, ...]:
@@ -130,10 +128,6 @@ async def _identity(node: HostNode) -> Any:
     return None if status is None else status.content["node_key"]
 
 
-async def _old_wire(world: World, item: Perturbation, node: HostNode) -> float:
-    return await _upgrade(world, item, node, Life(wire_version=OLD_VERSION))
-
-
 async def _old_release(world: World, item: Perturbation, node: HostNode) -> float:
     if world.old_release is None:
         raise CheckFailedError("old release", expected="its files", got="none")
@@ -145,17 +139,16 @@ async def _old_release(world: World, item: Perturbation, node: HostNode) -> floa
 async def _upgrade(world: World, item: Perturbation, node: HostNode, before: Life) -> float:
     """Live for a while in the old way, keeping up, then be started in the ordinary one."""
     slowest = 0.0
-    for life, version in (
-        (before, before.wire_version or world.old_version),
-        (ORDINARY, PROTOCOL_VERSIONS[1]),
-    ):
+    for life in (before, ORDINARY):
         if node.runs():
             await node.stop()
         slowest = max(slowest, await world.started(node, life))
         await world.network.authors[item.target].offer_again()
         spoken = await node.spoken_version(world.network.network_id)
-        if spoken != version:
-            raise CheckFailedError(node.name, expected=f"wire version {version}", got=str(spoken))
+        if spoken != PROTOCOL_VERSIONS[1]:
+            raise CheckFailedError(
+                node.name, expected=f"wire version {PROTOCOL_VERSIONS[1]}", got=str(spoken)
+            )
         await asyncio.sleep(item.hold_seconds)
     return slowest
 
@@ -286,7 +279,6 @@ ACTIONS: Final[Mapping[Kind, Callable[[World, Perturbation, HostNode], Awaitable
     Kind.FREEZE: _freeze,
     Kind.PARTITION: _partition,
     Kind.EMPTY_STORE: _empty_store,
-    Kind.OLD_WIRE: _old_wire,
     Kind.OLD_RELEASE: _old_release,
     Kind.DISK_FULL: _disk_full,
     Kind.CLOCK_OFF: _clock_off,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -15,8 +14,7 @@ from typing import Any
 import pytest
 
 from netns.manifest import HOLD_SECONDS, MINER_EVERY, Kind, manifest
-from netns.perturbations import ACTIONS, OLD_VERSION
-from netns.releases import NEWEST
+from netns.perturbations import ACTIONS
 from netns.shifted_clock import ShiftedClock, write_offset
 from support.deadline import wait_until
 from support.live_folders import command_lines
@@ -114,11 +112,6 @@ def test_a_manifest_is_a_function_of_its_seed() -> None:
         assert shortest <= item.hold_seconds <= longest
     assert [item.kind for item in make(5, FAST)[:3]] != [item.kind for item in make(6, FAST)[:3]]
     assert set(ACTIONS) == set(HOLD_SECONDS) == {item.kind for item in make(4)[: len(Kind)]} == set(Kind)
-
-
-def test_every_version_before_the_present_one_has_a_release_to_upgrade_from() -> None:
-    assert set(range(1, OLD_VERSION + 1)) <= set(NEWEST)
-    assert all(re.fullmatch("[0-9a-f]{40}", commit) for commit in NEWEST.values())
 
 
 def test_a_shifted_clock_follows_its_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -86,14 +86,6 @@ def test_merkle_proofs_hold_and_changed_ones_do_not(leaves: list[bytes], data: s
     if other != index:
         with pytest.raises(ProofError):
             merkle.check_inclusion(leaf=leaves[index], index=other, size=size, proof=proof, root=root)
-    old = data.draw(st.integers(0, size))
-    merkle.check_consistency(
-        old_size=old,
-        new_size=size,
-        old_root=merkle.root(leaves[:old]),
-        new_root=root,
-        proof=merkle.consistency_proof(leaves, old),
-    )
 
 
 class _Reader:

@@ -55,7 +55,6 @@ class Plan:
 
     administrators: int
     depth: int
-    old_witnesses: int = 0
     partitions: int = 0
     splits: tuple[int, ...] = (0, 1, 1, 1, 2)
     """How many of the two other nodes stay with the first miner in a partition; one of these is drawn."""
@@ -72,11 +71,10 @@ class Plan:
 
     @classmethod
     def of_seed(cls, seed):
-        """Go through two to four administrators, both depths, an old witness or none, and one server or several."""
+        """Go through two to four administrators, both depths, and one server or several."""
         return cls(
             administrators=2 + seed % 3,
             depth=(MARGIN_BLOCKS, 1)[seed % 2],
-            old_witnesses=int(seed % 5 == 0),
             partitions=3,
             idle_registrations=3,
             loaded_seconds=1_200,
@@ -130,7 +128,6 @@ class WitnessedWorld(World):
             pool_statements=20_000,
             max_reorg=UNLIMITED_REORG,
             finds_peers=True,
-            old_wire=0,
             **{f"{name}_seconds": value for name, value in unused.items()},
         )
         super().__init__(number, sink, shape)
@@ -177,7 +174,6 @@ class WitnessedWorld(World):
         for number, key in enumerate(WITNESS_KEYS[: self.plan.administrators]):
             how = {
                 "depth": self.plan.depth,
-                "is_old": number < self.plan.old_witnesses,
                 "on_vote": self._on_vote,
             }
             node = self.nodes[0 if self.plan.has_one_server else number]
@@ -301,7 +297,7 @@ class WitnessedWorld(World):
         for node in honest:
             self.network.cut(node, thief, reset=True)
         revocation = self._decide(revoke(Role.PRODUCER, thief.mining_key, suspect_since=1))
-        self._pass(RECOVERY_SECONDS_MAX if self.plan.old_witnesses else LOADED_SECONDS_MAX)
+        self._pass(LOADED_SECONDS_MAX)
         while thief.chain.tree.tip.chainwork <= 1.1 * honest[0].chain.tree.tip.chainwork:
             sequence = thief.next_sequence(thief.mining_key.public)  # a block with a statement need not wait
             thief.submit(self.register.sign(thief.mining_key, sequence, Cancel(note="")), lambda _: None)
@@ -327,17 +323,8 @@ class WitnessedWorld(World):
             raise Violation(f"the nodes have not agreed on a chain after a partition: {self.heights()}")
         self._wait_until_final(self._register(), RECOVERY_SECONDS_MAX)
 
-    @property
-    def _is_fast(self):
-        """Whether the witnesses that vote for registrations make a quorum."""
-        return self.plan.administrators - self.plan.old_witnesses >= self.plan.quorum
-
-    def _limit(self, seconds):
-        return seconds if self._is_fast else RECOVERY_SECONDS_MAX
-
     def _note(self, what, seconds):
-        if self._is_fast:
-            self.slowest[what] = max(self.slowest[what], round(seconds))
+        self.slowest[what] = max(self.slowest[what], round(seconds))
 
     def _idle(self):
         if not self.plan.idle_registrations:
@@ -346,7 +333,7 @@ class WitnessedWorld(World):
             self._pass(60)
         for _ in range(self.plan.idle_registrations if self._is_fast else 1):
             self._pass(self.events.random.uniform(120, 180))
-            limit = self._limit(IDLE_SECONDS_MAX[self.plan.depth])
+            limit = IDLE_SECONDS_MAX[self.plan.depth]
             self._note(f"idle_depth_{self.plan.depth}", self._wait_until_final(self._register(), limit))
         before = self.nodes[0].chain.tree.tip.height
         self._pass(600)
@@ -368,7 +355,7 @@ class WitnessedWorld(World):
             if self._blocks_ahead() > BURST_BLOCKS + 3:
                 raise Violation(f"the chain is {self._blocks_ahead():.0f} blocks ahead of its schedule")
         for registered in waiting:
-            self._note("loaded", self._wait_until_final(registered, self._limit(LOADED_SECONDS_MAX)))
+            self._note("loaded", self._wait_until_final(registered, LOADED_SECONDS_MAX))
 
     def counts(self):
         active = self.nodes[0].chain.tree.active

@@ -76,7 +76,6 @@ class SimNode(Host):
         mining_key: LedgerKey | None,
         manual: Sequence[Endpoint],
         max_reorg: int,
-        wire_version: int,
         versions: frozenset[int] = KNOWN,
     ) -> None:
         """`versions` of the protocol are those that its release knows."""
@@ -84,7 +83,6 @@ class SimNode(Host):
         super().__init__(world.events, f"n{number}", endpoint, identity.public)
         self.world = world
         self.mining_key = mining_key
-        self.wire_version = wire_version
         self.versions = versions
         self.max_reorg = max_reorg
         self.disk_seconds = DISK_SECONDS
@@ -103,7 +101,6 @@ class SimNode(Host):
             peers=tuple(Address(host=host, port=port) for host, port in manual),
             max_inbound=MAX_INBOUND,
             max_outbound=MAX_OUTBOUND,
-            wire_version=wire_version,
         )
         self.headers_before: frozenset[bytes] = frozenset()
         """Headers that were in the store when this life began."""

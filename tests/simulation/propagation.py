@@ -38,7 +38,6 @@ from facechain.node.sync.actions import Action, BlockReady, Send
 from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import encode
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.limits import MAX_ANNOUNCERS
 from facechain.node.wire.reply_packing import cut_statements
 from support.chain import PRODUCER, SUBMITTER, make_genesis, seed
@@ -182,7 +181,7 @@ class Study:
         for node in self.nodes:
             for peer in node.latency:
                 outbound = peer in node.outbound
-                greeting = node.sync.on_connected(peer, 0.0, outbound=outbound, version=PROTOCOL_VERSIONS[1])
+                greeting = node.sync.on_connected(peer, 0.0, outbound=outbound)
                 wanted += [(node, action) for action in greeting]
         for node, action in wanted:
             if isinstance(action, Send) and isinstance(action.message, wire.SendAnnouncements):

@@ -113,7 +113,7 @@ def connection_of(
         websocket=cast("WebSocket", socket),
         peer=HandshakeResult(
             node_key=side.other.key,
-            version=min(local.versions[1], other.wire_version),
+            version=local.versions[1],
             user_agent="simulated",
             services=Service.BODIES | Service.RELAY,
             listen_port=PORT,

@@ -41,7 +41,6 @@ SHAPE: Final = Shape(
     max_reorg=UNLIMITED_REORG,
     administered_seconds=0,
     finds_peers=False,
-    old_wire=0,
 )
 
 

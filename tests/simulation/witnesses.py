@@ -1,4 +1,4 @@
-"""The real witness beside a simulated node, and the rule of release 0.6.0 for comparison.
+"""The real witness beside a simulated node.
 
 A witness gets the node's own JSON views in place of HTTP responses. Its vote file is a real one.
 """
@@ -12,8 +12,6 @@ from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.base.responses import Account, NodeStatus, StatementStatus
 from facechain.client.submitting.statement_signing import Author
-from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
-from facechain.client.witnessing.vote_file import VoteFile
 from facechain.client.witnessing.witness import RETRY_SECONDS, Witness
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint
@@ -67,28 +65,10 @@ class SimClient:
             raise NodeRefused(answer.refusal.code, answer.refusal.message)
 
 
-class OldWitness:
-    """Votes only for every 64th block, and leaves a stale one only for votes at the same height or a checkpoint."""
-
-    def __init__(self, client, author, data_dir, *, every, depth, notify):
-        self._client, self._key, self._every, self._depth = client, author.key, every, depth
-        self._file = VoteFile.of(data_dir, author.key.public, author.network_id)
-        self._signer = CheckpointSigner(author.key, author.network_id, self._file)
-
-    async def cast_due_votes(self):
-        with self._file.held() as log:
-            votes = list(log.newest_first())
-        status = await self._client.checkpoints(vote.height for vote in votes)
-        height = (status.height - self._depth) // self._every * self._every
-        is_due = height >= max(status.final_height, 1) and self._key.public not in status.approvals(height)
-        if is_due and status.find_contradiction(votes) is None:
-            await self._signer.vouch(self._client, height)
-
-
-async def run_witness(node, key, folder, *, depth, is_old, on_vote):
+async def run_witness(node, key, folder, *, depth, on_vote):
     """Let a witness look at each new tip of a running node, and again a second after a refusal."""
     author = Author(key=key, network_id=node.chain.network_id)
-    witness = (OldWitness if is_old else Witness)(
+    witness = Witness(
         SimClient(node, on_vote),
         author,
         DataDir(root=folder),

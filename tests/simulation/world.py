@@ -20,7 +20,6 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import FIRST_VERSION, SECOND_VERSION, THIRD_VERSION, UpgradeNeeded
 from facechain.node.mempool import MempoolLimits
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from support.chain import keys, make_genesis, seed
 
 from .ambient import installed, listening
@@ -93,8 +92,6 @@ class Shape:
     """Between two acts of the administrators; 0: there are none."""
     finds_peers: bool
     """Whether nodes hear of each other from one that all know, and by gossip; else everybody names two others."""
-    old_wire: int
-    """Nodes that speak an older version of the wire."""
     reinstates: bool = False
     """Whether the administrators withdraw and reinstate images."""
     schedules_versions: bool = False
@@ -141,7 +138,6 @@ class Shape:
             max_reorg=draw.choice((UNLIMITED_REORG, UNLIMITED_REORG, 8, 3)),
             administered_seconds=draw.choice((0.0, 60.0, 25.0)),
             finds_peers=draw.random() < 0.5,
-            old_wire=draw.choice((0, 0, 1, 2)),
             schedules_versions=versions.random() < 0.5,
             outdated=versions.choice((0, 1, 2, 3, honest)),
             begins_with=versions.choice((FIRST_VERSION, later_version)),
@@ -190,16 +186,12 @@ class World:
             known = [0] if number else [1]
         else:
             known = self.events.random.sample(others, min(2, len(others)))
-        oldest, newest = PROTOCOL_VERSIONS
         node = SimNode(
             self,
             number,
             mining_key=HONEST_KEYS[number],
             manual=[endpoint_of(other) for other in known],
             max_reorg=self.shape.max_reorg,
-            wire_version=self.events.random.randint(oldest, newest - 1)
-            if number < self.shape.old_wire
-            else newest,
             versions=release(self.shape.begins_with)
             if number >= self.shape.honest - self.shape.outdated
             else KNOWN,

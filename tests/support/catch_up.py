@@ -20,7 +20,6 @@ from facechain.node.sync.statement_relay import DEFAULT_LIMITS as DEFAULT_RELAY_
 from facechain.node.sync.statement_relay import Relay, RelayLimits
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 
 from .dispatch import hand_to_machines
 from .gossip import FAR_FUTURE_MS, chain_with
@@ -74,7 +73,7 @@ class CatchUp:
             theirs = ServingPeer(Synchronizer(served, known.get), Relay(known.get), seconds)
             theirs.sync.on_connected(US, 0.0)
             self.peers[peer] = theirs
-            self.take(self.sync.on_connected(peer, 0.0, version=PROTOCOL_VERSIONS[1]))
+            self.take(self.sync.on_connected(peer, 0.0))
             self.take(self.relay.on_connected(peer, ()))
             self.deliver(peer, [Send(US, theirs.sync.status()), *theirs.relay.on_connected(US, pool)])
 

@@ -29,7 +29,6 @@ from facechain.node.sync.statement_relay import Relay
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 
 from .chain import GENESIS_TIME_MS
 from .chain import seed as seed_of
@@ -100,12 +99,10 @@ class Gossip:
         limits: SyncLimits = DEFAULT_LIMITS,
         real_pools: bool = False,
         presync: PresyncLimits | None = None,
-        version: int = PROTOCOL_VERSIONS[1],
         chains: Sequence[Sequence[Block]] = (),
     ) -> None:
         """`chains` are the blocks that the first nodes start with. The other nodes start empty."""
         self._chains = dict(enumerate(chains))
-        self._version = version
         self._presync = presync or PresyncLimits()
         self.now = 0.0
         self.now_ms = FAR_FUTURE_MS
@@ -144,7 +141,7 @@ class Gossip:
         for here, there in ((left, right), (right, left)):
             node = self.nodes[here]
             node.peers[there] = there
-            self.perform(node, node.sync.on_connected(there, self.now, version=self._version))
+            self.perform(node, node.sync.on_connected(there, self.now))
             self.perform(node, node.relay.on_connected(there, (*node.leaves(), *node.chain.votes.told())))
 
     def cut(self, left: int, right: int) -> None:

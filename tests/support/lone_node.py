@@ -145,9 +145,6 @@ class LoneNode:
         await self.watch.on_submitted(answers)
         return answers
 
-    async def fetch_image(self, file_hash: bytes) -> bytes | None:
-        return None
-
     async def settled(self) -> None:
         await self.chain_writer.call(lambda: None)
 

@@ -23,6 +23,7 @@ from facechain.media.formats.identification import format_of
 from facechain.media.pixels.frames import check_image, is_intact_png
 from facechain.media.pixels.limits import ImageRejected
 from facechain.node.base.sized_cache import SizedCache
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.due.regenerated_portraits import RegeneratedPortraits
 from facechain.node.image_store.storage.attached_files import WrongContentError, unfinished_image
 from facechain.node.image_store.storage.fetched_cache import FetchedImages
@@ -30,7 +31,6 @@ from facechain.node.image_store.storage.operator_hidden import HiddenImages
 from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, StorageUnavailable
 from facechain.node.image_store.storage.uploaded import UploadedFiles
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
-from facechain.node.sync.byte_rate_limit import ByteAllowance
 from facechain.system.resources import usable_cores
 
 from .error_responses import ApiProblem
@@ -110,7 +110,7 @@ class ImageFileStore:
         self._quota_bytes = quota_bytes
         self._lock = threading.Lock()
         self._writing_bytes = 0
-        self._checks = ByteAllowance(CHECK_BURST_BYTES, CHECK_BYTES_PER_SECOND, time.monotonic())
+        self._checks = TokenBucket(CHECK_BURST_BYTES, CHECK_BYTES_PER_SECOND, time.monotonic())
         self._is_warned = self._is_refusing = False
         self.is_at_peer: Callable[[bytes], bool] = lambda _digest: False
         """Returns whether a missing published file can probably be fetched on demand."""
@@ -219,7 +219,7 @@ class ImageFileStore:
         for digest in here:
             if (now := time.monotonic()) > deadline or not self._checks.has_left(now):
                 break
-            self._checks.take(self.files.check(digest))
+            self._checks.spend(self.files.check(digest))
         return here - self.files.damaged.digests
 
     def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:

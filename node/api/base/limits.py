@@ -196,8 +196,6 @@ DATA_SETS_PER_PAGE_MAX: Final = 100
 FACES_PER_PAGE: Final = 60
 """Number of images on one explorer page of a block or batch."""
 
-NEWEST_FACES: Final = 18
-"""Number of images that `newest_faces` returns. No page uses it now, but release 0.1.0 offered it."""
 
 SEARCH_CHARACTERS_MAX: Final = 200
 

@@ -216,13 +216,6 @@ class NodePort(Protocol):
         """
         ...
 
-    async def fetch_image(self, file_hash: bytes) -> bytes | None:
-        """Return a public image from local storage, or fetch it from a peer and store it. None if no peer has it.
-
-        The result is also None if the peers are slow, or too many files are being fetched.
-        """
-        ...
-
     async def settled(self) -> None:
         """Wait until no update of the chain and the mempool is in progress.
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-import unicodedata
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
@@ -20,17 +18,6 @@ RATE_FACTOR: web.RequestKey[Callable[[], int]] = web.RequestKey("rate_factor")
 """The key of a function that returns the current multiplier for the body's minimum transfer rate."""
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1
-PRIVACY_PARAMETERS = frozenset({"private", "unpublished", "encrypt", "publish"})
-"""Query parameters that control whether an uploaded image becomes public.
-
-If a route that writes does not support one of them, it rejects the request. Ignoring the parameter could
-publish an image against the client's wish. The same goes for a near miss: see `privacy_parameter_meant`.
-"""
-_PRIVACY_FORMS = {"privacy": "private", "encrypted": "encrypt", "encryption": "encrypt"}
-"""Other forms of the privacy parameters' names, each with the parameter that it stands for."""
-_OTHER_WORDS = frozenset({"publisher", "polish", "decrypt"})
-"""Words that are two typing slips from a privacy parameter, but have a meaning of their own."""
-_SWITCH_VALUES = frozenset({"", "true", "false", "1", "0", "yes", "no", "on", "off", "t", "f", "y", "n"})
 
 
 def read_hash(text: str, what: str, size: int = HASH_BYTES) -> bytes:
@@ -82,66 +69,21 @@ def query_flag(request: web.Request, name: str, *, default: bool) -> bool:
     return default if text is None else text == "true"
 
 
-def privacy_parameter_meant(name: str, values: Sequence[str]) -> str | None:
-    """Return the one of `PRIVACY_PARAMETERS` that the query parameter `name` seems to be meant as, or None.
-
-    Letter case, accents and punctuation do not count. One typing slip is always a near miss. Two slips, or a
-    longer name such as `is_private`, are one only if a value is that of a switch, so that parameters such as
-    `published_at=2026-05-03` stay unrelated.
-    """
-    plain = "".join(item for item in unicodedata.normalize("NFKD", name) if not unicodedata.combining(item))
-    words = [word.casefold() for word in re.split(r"[\W\d_]+|(?<=[a-z])(?=[A-Z])", plain)]
-    whole, names = "".join(words), sorted(PRIVACY_PARAMETERS, reverse=True)
-    if whole in _PRIVACY_FORMS:
-        return _PRIVACY_FORMS[whole]
-    if close := next((item for item in names if _is_within(whole, item, slips=1)), None):
-        return close
-    if _SWITCH_VALUES.isdisjoint(value.strip().lower() for value in values):
-        return None
-    parts = {whole, *words} - _OTHER_WORDS
-    near = (item for item in names for part in parts if item in part or _is_within(part, item, slips=2))
-    return next(near, None)
-
-
-def _is_within(typed: str, word: str, *, slips: int) -> bool:
-    """Return whether `typed` becomes `word` by adding, dropping, replacing or swapping letters at most `slips` times."""
-    if abs(len(typed) - len(word)) > slips:
-        return False
-    while typed and typed[0] == word[:1]:
-        typed, word = typed[1:], word[1:]
-    if typed == word or not slips:
-        return typed == word
-    rests = [(typed[1:], word), (typed, word[1:]), (typed[1:], word[1:])]
-    if typed[:2] == word[:2][::-1]:
-        rests.append((typed[2:], word[2:]))
-    return any(_is_within(*rest, slips=slips - 1) for rest in rests)
-
-
-def check_query_names(request: web.Request, known: Sequence[str], *, lenient: bool = False) -> list[str]:
-    """Raise `ApiProblem` 400 if a query parameter is not in `known` or is given twice.
-
-    With `lenient`, return the unknown names instead, unless one of them resembles a privacy parameter.
-    """
-    ignored: list[str] = []
+def check_query_names(request: web.Request, known: Sequence[str]) -> None:
+    """Raise `ApiProblem` 400 if a query parameter is not in `known` or is given twice."""
     for name in dict.fromkeys(request.query):
         if name not in known:
-            meant = privacy_parameter_meant(name, request.query.getall(name))
-            if lenient and meant is None:
-                ignored.append(name)
-                continue
             expected = ", ".join(known) or "no parameters"
-            near = "" if meant in {None, name} else f", which resembles the privacy option {meant!r}"
             raise ApiProblem(
                 400,
                 "unknown-parameter",
-                f"this route does not recognise the parameter {name[:80]!r}{near}, so nothing was done; "
+                f"this route does not recognise the parameter {name[:80]!r}, so nothing was done; "
                 f"it accepts {expected}",
                 expected=expected,
                 got=name[:80],
             )
         if (count := len(request.query.getall(name))) > 1:
             raise bad_request(name, expected="one value", got=count)
-    return ignored
 
 
 def check_media_type(request: web.Request, *known: str) -> None:

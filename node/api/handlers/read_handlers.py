@@ -358,7 +358,7 @@ async def get_evidence(request: web.Request) -> web.Response:
             raise not_found(error.code, error.diagnostics(), got=digest.hex()) from error
 
     proof = await _query_image(context, build)
-    # Enforce only version 1: released explorer pages use `version=2` for any proof with a checkpoint chain.
+    # Enforce only version 1: explorer pages use `version=2` for any proof with a checkpoint chain.
     if "version" in request.query and not linked and (needed := read_version(proof)) > version:
         raise ApiProblem(
             409,

@@ -180,8 +180,6 @@ class ApiContext:
     manifests: ManifestIndex | None = None
     """An index for finding the node's stored images by their C2PA manifests."""
     load: Load = field(default_factory=Load)
-    searching: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """An unused lock, kept so that code written for earlier releases still works."""
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     keeping: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Lock that lets only one bulk upload of image files be stored at a time.

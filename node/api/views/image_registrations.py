@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from facechain.consensus.audit.counting_statements import disputed_since
 from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
 from facechain.consensus.image_records import NO_CLUSTER, Record
-from facechain.consensus.payloads import ImageBatch, Retract, Stage
-from facechain.consensus.statement import ABSENT, BatchHeader, Statement
+from facechain.consensus.payloads import Retract, Stage
+from facechain.consensus.statement import ABSENT, Statement
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_not_found_response import not_registered
 from facechain.node.api.base.limits import (
@@ -37,25 +36,6 @@ RECORD_FIELDS: Final = frozenset(
 All other fields are shared by the batch's images, and can be cached. The exception is an image that another
 statement, such as a withdrawal, refers to individually.
 """
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LoadedClaim:
-    """One registration of an image, loaded from the chain: the image's entry (`record`) and the batch it is in."""
-
-    place: RecordPlace
-    statement: Statement
-    batch: BatchHeader
-    record: Record
-
-
-def load_claim(snapshot: ChainSnapshot, place: RecordPlace) -> LoadedClaim | None:
-    """Load a registration's record and batch from the chain, or return None if its block was pruned."""
-    statement = snapshot.chain.statement_at(place.place)
-    if statement is None or statement.header.batch is None:
-        return None
-    record = ImageBatch.decode(statement.payload).records[place.record]
-    return LoadedClaim(place=place, statement=statement, batch=statement.header.batch, record=record)
 
 
 def find_places(

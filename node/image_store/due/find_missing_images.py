@@ -55,8 +55,6 @@ class MissingImages:
         self._refused: dict[bytes, None] = {}
         self._recipes = PortraitRecipes()
         self.portrait_searches = PortraitSearches()
-        self.leaves_mirrored = folders.policy.is_mirror
-        """Whether to skip the images of mirrored sets, because the mirror fetches those itself."""
 
     def refuse(self, digest: bytes) -> None:
         """Remember not to fetch this file again, because it is not an acceptable image."""
@@ -71,7 +69,8 @@ class MissingImages:
                 return ()
             images = images_at(chain, StateView(chain.reader), height)
             portraits = self._spare_portraits(chain, height)
-            mirrored = self._mirrored(chain, height) if self.leaves_mirrored else set()
+            # A mirror fetches the images of its sets by itself.
+            mirrored = self._mirrored(chain, height) if self._folders.policy.is_mirror else set()
         if images is None:
             return ()
         if self.portrait_searches.is_given_up(height, time.monotonic()):

@@ -96,21 +96,12 @@ class ImageFetcher:
         """New proposals and approvals. If they reinstate images, those are fetched again."""
         self._disconnected: list[Block] = []
         """The blocks that a reorganisation removed from the chain, and whose cached images have yet to be deleted."""
-        self._old_peers: set[PeerId] = set()
-        """The peers of wire version 4. A mirror gets their images through the cache."""
-        self.on_cached: Callable[[], None] = lambda: None
-        """Called on a mirror when the cache has new files."""
         chain_writer.moved.subscribe(self._on_update)
 
     # Events.
 
-    def on_connected(self, peer: PeerId, *, has_sets: bool = False) -> None:
-        """Use a new peer as a source of images. `has_sets` says whether it speaks wire version 5."""
-        if self._folders.policy.is_mirror and not has_sets:
-            if not self._old_peers:
-                self._missing.leaves_mirrored = False
-                self._schedule_all_blocks()
-            self._old_peers.add(peer)
+    def on_connected(self, peer: PeerId) -> None:
+        """Use a new peer as a source of images."""
         self.on_demand.connected_at = time.monotonic()
         self._fetch.on_connected(peer)
         self._agenda.on_peer(time.monotonic())
@@ -118,8 +109,6 @@ class ImageFetcher:
 
     def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
         """Forget a peer, and request its outstanding files from others."""
-        self._old_peers.discard(peer)
-        self._missing.leaves_mirrored = self._folders.policy.is_mirror and not self._old_peers
         self._wake.set()
         return self._fetch.on_disconnected(peer, time.monotonic())
 
@@ -353,8 +342,6 @@ class ImageFetcher:
         finally:  # a caller gets its file even if the disk fails
             for digest in delivery.files:
                 self._answer(digest, wanted_still.get(digest))
-        if wanted_still and self._folders.policy.is_mirror:
-            self.on_cached()
         if not fits and not delivery.wanted.is_single:
             self._forget(delivery.wanted)
 

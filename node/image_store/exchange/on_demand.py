@@ -17,13 +17,12 @@ from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.node.base.bounded_dict import put_bounded
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.due.find_missing_images import MissingImages
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.store.errors import StoreError
-from facechain.node.sync.byte_rate_limit import ByteAllowance
 from facechain.node.sync.image_fetch import WantedFiles
 from facechain.node.wire.limits import FILE_BURST_BYTES, FILE_BYTES_PER_SECOND
-from facechain.node.wire.session_rules import TokenBucket
 
 SINGLE_MAX: Final = 64
 """Most callers that wait for a file from peers, and most files in progress. This keeps API requests available."""
@@ -65,8 +64,8 @@ class OnDemandFetcher:
         self._folders, self._missing = folders, missing
         self._has_peers, self._ask_peers = has_peers, ask_peers
         self._is_arriving = is_arriving
-        self._rounds = TokenBucket(ROUNDS_PER_MINUTE, time.monotonic())
-        self._bytes = ByteAllowance(FILE_BURST_BYTES // 2, FILE_BYTES_PER_SECOND, time.monotonic())
+        self._rounds = TokenBucket.per_minute(ROUNDS_PER_MINUTE, time.monotonic())
+        self._bytes = TokenBucket(FILE_BURST_BYTES // 2, FILE_BYTES_PER_SECOND, time.monotonic())
         self._turn = asyncio.Lock()
         self._waiting = 0
         self._searches: dict[bytes, asyncio.Task[bytes | None]] = {}
@@ -157,7 +156,7 @@ class OnDemandFetcher:
                     await asyncio.sleep(pause)
                     await self._wait_for_allowance()
                     if (data := await self._ask_peers(wanted)) is not None:
-                        self._bytes.take(len(data))
+                        self._bytes.spend(len(data))
                         return data
         except TimeoutError:
             raise _too_slow() from None

@@ -18,7 +18,6 @@ from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.sync.actions import Action, PeerId, Send
 from facechain.node.sync.request_timeouts import ReplyClock
 from facechain.node.wire.messages import (
-    BY_TYPE,
     Files,
     GetFiles,
     GetHeldFiles,
@@ -33,9 +32,6 @@ from .upkeep import ImageUpkeep
 
 FileMessage = GetHeldFiles | HeldFiles | GetFiles | Files | GetSetFiles | SetFiles
 """The wire messages that concern images and attached files."""
-
-_VERSION = BY_TYPE[GetFiles].since
-_SETS_VERSION = BY_TYPE[GetSetFiles].since
 
 
 class ImageExchange:
@@ -73,7 +69,6 @@ class ImageExchange:
             self.mirror = SetMirror(
                 chain_writer, contents, clocks=clocks, is_behind=is_behind, perform=perform
             )
-            self.fetcher.on_cached = self.mirror.retry_soon
             self.upkeep = ImageUpkeep(chain_writer, folders, self.fetcher, self.mirror)
 
     async def run(self) -> None:
@@ -87,18 +82,17 @@ class ImageExchange:
                 await self.fetcher.run()
 
     def on_connected(
-        self, peer: PeerId, *, version: int, address: str = "", is_named: Callable[[], bool] = lambda: False
+        self, peer: PeerId, *, address: str = "", is_named: Callable[[], bool] = lambda: False
     ) -> None:
-        """Start exchanging files with a new peer, as far as its protocol `version` allows.
+        """Start exchanging files with a new peer.
 
         `is_named` returns whether the operator has named the peer, which is then served without a rate limit.
         """
-        if self.fetcher is not None and version >= _VERSION:
-            self.fetcher.on_connected(peer, has_sets=version >= _SETS_VERSION)
-        if version >= _SETS_VERSION:
-            self._set_server.on_connected(peer, address=address, is_named=is_named)
-            if self.mirror is not None:
-                self.mirror.on_connected(peer, is_named=is_named())
+        if self.fetcher is not None:
+            self.fetcher.on_connected(peer)
+        self._set_server.on_connected(peer, address=address, is_named=is_named)
+        if self.mirror is not None:
+            self.mirror.on_connected(peer, is_named=is_named())
 
     def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
         """Forget a peer, and return the actions that request its outstanding files elsewhere."""

@@ -16,12 +16,12 @@ from typing import Final, TypeAlias, TypeVar
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
 from facechain.node.base.sized_cache import SizedCache
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.due.block_images import block_files, private_files
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import PeerId
-from facechain.node.sync.byte_rate_limit import ByteAllowance
 from facechain.node.sync.image_fetch import set_bits
 from facechain.node.wire.limits import (
     FILE_BURST_BYTES,
@@ -61,7 +61,7 @@ class ImageServer:
         self._folders = folders
         self._block = block
         self._lists = SizedCache[bytes, _Listed](LISTED_MAX)
-        self._allowances: dict[PeerId, ByteAllowance] = {}
+        self._allowances: dict[PeerId, TokenBucket] = {}
         self._reading = asyncio.Lock()
         self._last = (b"", b"")
 
@@ -129,10 +129,10 @@ class ImageServer:
         now = time.monotonic()
         allowance = self._allowances.get(peer)
         if allowance is None:
-            allowance = ByteAllowance(FILE_BURST_BYTES, FILE_BYTES_PER_SECOND, now)
+            allowance = TokenBucket(FILE_BURST_BYTES, FILE_BYTES_PER_SECOND, now)
             self._allowances[peer] = allowance
         if self._folders is None or not allowance.has_left(now):
             return NO_FILES
         answer = await self._read(partial(cut_files, message, partial(self._file, self._folders)), NO_FILES)
-        allowance.take(len(answer.data))
+        allowance.spend(len(answer.data))
         return answer

@@ -62,8 +62,6 @@ class UploadedFiles(HashedFiles):
         self._lock = threading.Lock()
         self.listed = UploadList(list_file)
         self.attached = AttachedFiles(root / ATTACHED_FOLDER, self.listed, self._sync_or_discard)
-        self.labels = self.attached
-        """The name that release 0.8.0 had for `attached`."""
         self._has_list_file = list_file is not None
         self._surveyed = threading.Event()
         self._opened_at = -math.inf

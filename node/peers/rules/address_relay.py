@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.hashing import tagged_hash
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.sync.actions import PeerId
 from facechain.node.wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRESSES
 from facechain.node.wire.messages import Address
@@ -25,27 +26,23 @@ RELAY_FRESH_MS = 600_000
 
 
 class AddressAllowance:
-    """A token bucket that limits how many addresses are accepted from one peer. `now` is in monotonic seconds."""
+    """Limits how many addresses are accepted from one peer. `now` is in monotonic seconds."""
 
     def __init__(self, now: float) -> None:
         """At first, accept just one address from the peer, so that it can advertise its own."""
-        self._tokens = 1.0
-        self._filled_at = now
+        self._bucket = TokenBucket(MAX_ADDRESSES, ADDRESSES_PER_SECOND, now, tokens=1)
 
     def on_asked(self) -> None:
         """Let the peer send one full list of addresses beyond its rate limit, because this node has asked for one."""
-        self._tokens += MAX_ADDRESSES
+        self._bucket.grant(MAX_ADDRESSES)
 
     def take(self, addresses: Sequence[Address], now: float) -> Sequence[Address]:
         """Return as many of a peer's addresses as its rate limit allows now, and charge them to that limit.
 
         Unused allowance accumulates up to the size of one full `GetAddresses` reply.
         """
-        gained = max(0.0, now - self._filled_at) * ADDRESSES_PER_SECOND
-        self._tokens = max(self._tokens, min(self._tokens + gained, float(MAX_ADDRESSES)))
-        self._filled_at = max(now, self._filled_at)
-        counted = addresses[: int(self._tokens)]
-        self._tokens -= len(counted)
+        counted = addresses[: int(self._bucket.balance(now))]
+        self._bucket.spend(len(counted))
         return counted
 
 

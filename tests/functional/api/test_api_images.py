@@ -86,7 +86,7 @@ async def test_who_may_not_and_what_cannot_be_registered_is_told(tmp_path: Path)
     assert not any(tempfile.gettempdir() in text or "facechain-" in text for text in texts)
 
 
-async def test_every_route_that_writes_refuses_a_privacy_parameter_that_it_does_not_know(
+async def test_every_route_that_writes_refuses_a_parameter_that_it_does_not_know(
     tmp_path: Path,
 ) -> None:
     tokens = Tokens(tmp_path / "tokens")
@@ -107,10 +107,9 @@ async def test_every_route_that_writes_refuses_a_privacy_parameter_that_it_does_
 
         for route in ROUTES:
             if route.access in given:
-                for name in ("private", "privat", "Unpubilshed", "isEncrypted", "publsh"):
+                for name in ("private", "publsh", "nocache"):
                     path = re.sub(r"{\w+}", "ab" * 32, route.path) + f"?{name}=true"
                     assert await ask(route.method, path, route.access) == (400, "unknown-parameter", name)
-        assert await ask("POST", "/v1/references?a=b", Access.WRITE) == (400, "unknown-parameter", "a")
         assert await ask("DELETE", "/v1/bans?peer=a&peer=b", Access.ADMIN) == (400, "bad-request", 2)
         assert not list(node.pool.leaves())
         await served.get("/v1/status?nocache=1", status=200)

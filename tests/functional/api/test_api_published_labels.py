@@ -148,7 +148,7 @@ async def test_pending_batch_has_its_labels_as_a_download_and_only_strays_are_sw
             )
             if expected:  # the batch's labels stay before and after its block
                 await served.node.seal(1)
-        assert context.objects.files.labels.batches() == [batch.id]
+        assert context.objects.files.attached.batches() == [batch.id]
 
 
 async def lost_labels(node):

@@ -15,7 +15,7 @@ from facechain.node.sync.image_fetch_schedule import PAUSE_SECONDS_MAX
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES
-from facechain.node.wire.messages import Files, GetFiles, GetHeaders, GetHeldFiles, Headers, HeldFiles
+from facechain.node.wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from support.chain import ADMIN, STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.live import TOKEN, live_node
 from support.peer import gone, peer_of, receive
@@ -96,9 +96,9 @@ async def test_images_reach_nodes_that_are_not_connected_to_who_has_them(tmp_pat
 
         lost = pictures[0]
         third.node.peering.images.fetched.remove([lost.file_hash])
-        assert await third.node.fetch_image(lost.file_hash) == lost.data
-        assert await third.node.fetch_image(secret.file_hash) is None
-        assert await poor.node.fetch_image(lost.file_hash) is None
+        assert await third.node.hub.images.fetch(lost.file_hash) == lost.data
+        assert await third.node.hub.images.fetch(secret.file_hash) is None
+        assert await poor.node.hub.images.fetch(lost.file_hash) is None
         await third.until(lambda: holds(third, lost))
 
         withdrawn = builder.statement(SUBMITTER, Retract(target=told[0].id, record=2, reason="a real person"))
@@ -108,13 +108,12 @@ async def test_images_reach_nodes_that_are_not_connected_to_who_has_them(tmp_pat
         assert holds(first, *pictures), "what was uploaded stays"
 
 
-async def test_older_peers_are_asked_nothing_and_wrong_bytes_end_a_connection(tmp_path, genesis):
+async def test_wrong_bytes_end_a_connection(tmp_path, genesis):
     builder, picture = ChainBuilder(genesis), make_picture(1)
     payload, header = picture_batch([picture])
     block = builder.mine([builder.statement(SUBMITTER, payload, batch=header)])
     async with (
         live_node(tmp_path / "a", genesis) as node,
-        peer_of(node, genesis, "old", versions=(1, 3)) as old,
         peer_of(node, genesis, "liar") as liar,
     ):
         await node.node.submit_block(block)
@@ -124,8 +123,6 @@ async def test_older_peers_are_asked_nothing_and_wrong_bytes_end_a_connection(tm
         await liar.send(Files(files=(picture.file_hash,), size=0, data=join_objects([b"something else"])))
         assert (await gone(liar)).reason == DisconnectReason.MISBEHAVIOUR
         assert not holds(node, picture)
-        await old.send(GetHeaders(locator=(genesis.network_id,), stop_hash=bytes(32)))
-        assert await receive(old, Headers)
 
 
 def plans_a_search_soon(live):

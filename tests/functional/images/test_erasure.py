@@ -57,7 +57,7 @@ async def test_an_erased_file_goes_from_nodes_that_are_online_offline_restored_o
         first.node.peering.images.hidden.among = lambda _: set()  # as a node that ignores erasures
         async with live_node(new, genesis, peers=[first], max_outbound=0) as node:
             await node.until(lambda: on_disk(new, SECOND) and on_disk(new, THIRD))
-            assert await node.node.fetch_image(FIRST.file_hash) is None
+            assert await node.node.hub.images.fetch(FIRST.file_hash) is None
             assert not on_disk(new, FIRST)
 
     await asyncio.to_thread(db, offline, "restore", backup, "--replace")

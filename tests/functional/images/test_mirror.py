@@ -355,20 +355,13 @@ async def test_open_requests_are_bounded_and_blocks_pass_a_silent_source(lab, au
             assert 1 <= len(source._open) <= MAX_SET_REQUESTS
 
 
-async def test_mirror_keeps_the_small_images_of_an_older_peer_and_its_own_cache(lab, authors, start):
+async def test_mirror_keeps_the_images_of_its_own_cache(lab, authors, start):
     await authors.mine(lab, authors.batch(SUBMITTER, PICTURES[:2]))
     assert [await offer(lab, picture) for picture in PICTURES[:2]] == [200, 200]
     async with start(lab, mirror=False) as node:
         await counted(node, 1)
     async with start() as library:
         await library.until(lambda: library.node.peering.images.uploaded.count == 2)
-    folder = await publish(lab, authors, PICTURES[2:4], TABLE)
-    async with start(lab, wire_version=4) as library:
-        await library.until(lambda: library.node.peering.images.uploaded.count == 4)
-        await counted(library, 1, (folder, "no-peer"))
-        assert any("0.9.0" in (item.advice or "") for item in await findings(library))
-        await library.until(lambda: not library.node.peering.images.fetched.count)
-        assert not lab.node.peer_control.counts.offences
 
 
 async def test_mirror_stays_one_and_is_not_pruned_until_it_is_told_otherwise(tmp_path, start, capsys):

@@ -179,7 +179,7 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
         assert (await client.submit([ONE.data, TWO.data], key=SUBMITTER, wait=1)).objects == {"sent": 2}
         assert await fetch(node, path) == (200, ONE.data)
         await peer.until(lambda: peer.height == node.height)
-        assert await peer.node.fetch_image(ONE.file_hash) == ONE.data
+        assert await peer.node.hub.images.fetch(ONE.file_hash) == ONE.data
 
         server.is_down = True
         status, body = await fetch(node, path)

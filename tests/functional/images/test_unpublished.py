@@ -53,7 +53,7 @@ async def test_only_its_first_author_can_publish_a_file_later(tmp_path, is_priva
         assert [await offer(first, picture) for picture in (SECRET, OTHER)] == [403, 200]
         first.node.peering.images.uploaded.write(SECRET.file_hash, SECRET.data)  # as an older release would
         await second.until(lambda: on_disk(tmp_path / "b", OTHER))
-        assert await second.node.fetch_image(SECRET.file_hash) is None
+        assert await second.node.hub.images.fetch(SECRET.file_hash) is None
         assert not on_disk(tmp_path / "b", SECRET)
         assert not await shows(first, SECRET)
 

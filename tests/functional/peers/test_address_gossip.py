@@ -1,4 +1,4 @@
-"""Addresses and clocks between real nodes, and with a peer of the previous wire version."""
+"""Addresses and clocks between real nodes."""
 
 from __future__ import annotations
 
@@ -15,14 +15,11 @@ from facechain.consensus.params import Genesis
 from facechain.node.service import clock_ms
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.wire.connection import PeerConnection
-from facechain.node.wire.errors import WireError
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.messages import (
     Address,
     Addresses,
-    Clock,
     GetAddresses,
-    Headers,
     Message,
     ShareAddresses,
     Status,
@@ -65,39 +62,8 @@ async def collect(connection: PeerConnection, last: type[Message]) -> list[Messa
     return got
 
 
-async def test_a_peer_of_the_previous_version_is_served_and_hears_no_word_of_the_new_one(
-    tmp_path: Path, genesis: Genesis
-) -> None:
-    async with (
-        live_node(tmp_path / "a", genesis) as node,
-        visit(node, genesis, "old", versions=(1, 1)) as old,
-        visit(node, genesis, "new", port=4_001) as new,
-    ):
-        assert (old.peer.version, new.peer.version) == (1, 2)
-        assert isinstance((await collect(new, Status))[0], Clock)
-        await old.send(GetAddresses())
-        heard = await collect(old, Addresses)
-        assert not [item for item in heard if isinstance(item, Clock | ShareAddresses)]
-        await new.send(ShareAddresses(addresses=(told(5_001),)))
-        await node.until(lambda: node.node.peering.book.get(("127.0.0.1", 5_001)))
-        await old.send(GetAddresses())
-        assert not [item for item in await collect(old, Addresses) if isinstance(item, ShareAddresses)]
-
-
 def told(port: int) -> Address:
     return Address(host="127.0.0.1", port=port, last_seen_ms=clock_ms())
-
-
-async def test_a_new_message_on_an_old_connection_is_a_fault(tmp_path: Path, genesis: Genesis) -> None:
-    async with (
-        live_node(tmp_path / "a", genesis) as node,
-        visit(node, genesis, "old", versions=(1, 1)) as old,
-    ):
-        await collect(old, Status)
-        old.session.version = 2
-        await old.send(Clock(time_ms=1))
-        with pytest.raises(WireError, match="unknown-message"):
-            await collect(old, Headers)
 
 
 async def test_a_new_address_is_passed_on_and_a_known_one_is_not(tmp_path: Path, genesis: Genesis) -> None:
@@ -188,19 +154,6 @@ async def test_the_distrust_of_a_clock_begins_at_its_jump_without_any_request(
         await live.until(lambda: "set forward by 28,800 s" in caplog.text)
         clocks["steady"] += 60_000
         assert live.node.clock_trouble() is None
-
-
-async def test_a_node_that_is_held_at_the_previous_version_speaks_it(
-    tmp_path: Path, genesis: Genesis
-) -> None:
-    async with (
-        live_node(tmp_path / "a", genesis) as new,
-        live_node(tmp_path / "b", genesis, wire_version=1, peers=[new]) as old,
-    ):
-        await old.until(lambda: old.node.hub.links)
-        (link,) = old.node.hub.links.values()
-        assert link.connection.peer.version == 1
-        await new.until(lambda: new.node.hub.sync.best_known_height() == 0 and new.node.hub.links)
 
 
 async def test_a_host_name_is_advertised_once_it_resolves_and_when_it_moves(

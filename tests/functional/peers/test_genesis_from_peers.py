@@ -75,24 +75,15 @@ async def test_another_network_and_peers_that_disagree_are_refused(tmp_path, new
     async with (
         live_node(tmp_path / "ours", GENESIS) as ours,
         live_node(tmp_path / "theirs", OTHER) as theirs,
-        live_node(tmp_path / "older", OTHER, wire_version=4) as older,
     ):
         with pytest.raises(CheckFailedError, match=f"{OTHER.network_id.hex()}, not to {ID}"):
             await join(newcomer, theirs)
-        for config, other in ((newcomer, theirs), (replace(newcomer, network_id=""), older)):
-            with pytest.raises(CheckFailedError, match=f"different networks.*{other.addresses.peer} is on"):
-                await join(config, ours, other, approves=lambda _: True)
+        for config in (newcomer, replace(newcomer, network_id="")):
+            with pytest.raises(CheckFailedError, match=f"different networks.*{theirs.addresses.peer} is on"):
+                await join(config, ours, theirs, approves=lambda _: True)
         with pytest.raises(RefusedError, match="has not joined"):
             await join(replace(newcomer, network_id=""), ours)
     assert not newcomer.genesis_file.exists()
-
-
-async def test_an_older_peer_leads_to_its_url_and_holds_nothing_against_the_newcomer(tmp_path, newcomer):
-    async with live_node(tmp_path / "older", GENESIS, wire_version=4) as older:
-        with pytest.raises(RefusedError, match=f"{ID}.*too old.*--genesis URL"):
-            await join(newcomer, older)
-        assert not older.node.peering.bans.is_discouraged("127.0.0.1", older.node.now_ms())
-        assert await join(replace(newcomer, genesis=f"http://{older.addresses.api}"), older) == GENESIS
 
 
 @pytest.mark.parametrize(
@@ -161,7 +152,7 @@ async def test_a_silent_stranger_holds_one_handshake_slot_until_the_deadline(tmp
         assert b"handshake-timeout" in await stranger.receive_bytes()
         await stranger.close()
         await eventually(lambda: not listener._admissions, seconds=10, what="the slot is free")
-        assert (await request_genesis("127.0.0.1", listener.port, local=local_node(2))).genesis == GENESIS
+        assert (await request_genesis("127.0.0.1", listener.port, local=local_node(2))) == GENESIS
 
 
 def test_only_the_network_of_the_default_data_directory_is_the_users(tmp_path, monkeypatch):

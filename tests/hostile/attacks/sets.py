@@ -27,7 +27,7 @@ async def lure(arena: Arena, answer: Answer) -> tuple[Peer, Picture]:
             return answer(request)
         return wire.SetFiles(sizes=(bytes(wire.SIZE_BYTES),) * len(request.files), data=b"")
 
-    peer = await arena.join({wire.GetSetFiles: on_request}, arena.identity(versions=(1, 5)))
+    peer = await arena.join({wire.GetSetFiles: on_request})
     payload, header = picture_batch([picture])
     sequence = (await arena.learn()).sequence(BYSTANDER)
     async with arena.client(arena.miner) as client:

@@ -9,7 +9,6 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.errors import PeerFault
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.session_rules import Session
 
 HASH = bytes(32)
@@ -61,7 +60,7 @@ FAULTS = {
 @pytest.mark.parametrize("name", FAULTS)
 def test_session_refuses_a_changed_ping(name):
     changed, reason = FAULTS[name]
-    session = Session(0.0, PROTOCOL_VERSIONS[1])
+    session = Session(0.0)
     assert session.incoming(PING, 0.0) == wire.Ping(nonce=1)
     with pytest.raises(PeerFault) as fault:
         session.incoming(changed, 0.0)

@@ -108,7 +108,7 @@ class SetMirror:
             self._wake.set()
 
     def on_connected(self, peer: PeerId, *, is_named: bool) -> None:
-        """Use a peer of wire version 5 as a source."""
+        """Use a new peer as a source."""
         self._sources[peer] = SetSource(
             peer,
             send=lambda message: self._perform([Send(peer, message)]),
@@ -126,7 +126,7 @@ class SetMirror:
             source.on_reply(message)
 
     def retry_soon(self) -> None:
-        """Try all incomplete sets again, because there is a new peer or the cache has new files."""
+        """Try all incomplete sets again, because there is a new peer."""
         self._has_news = bool(self._jobs)
         if self._has_news:
             self._wake.set()

@@ -24,6 +24,7 @@ from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import AttachmentKind
 from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.base.sized_cache import SizedCache
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.file_rule import FileRule
@@ -31,7 +32,6 @@ from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
 from facechain.node.settings.config import IMAGE_MIB_MAX
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import PeerId
-from facechain.node.sync.byte_rate_limit import ByteAllowance
 from facechain.node.wire.limits import FILE_BURST_BYTES, FILE_BYTES_PER_SECOND, MAX_FILE_CHUNK_BYTES
 from facechain.node.wire.messages import IMAGES, SIZE_BYTES, GetSetFiles, SetFiles
 
@@ -67,7 +67,7 @@ class SetServer:
         """`contents` is None if the node stores no files."""
         self._contents = contents
         self._readers: dict[PeerId, _Reader] = {}
-        self._allowances: dict[str, ByteAllowance] = {}
+        self._allowances: dict[str, TokenBucket] = {}
         self._turns = {True: asyncio.Lock(), False: asyncio.Lock()}
         """One lock for named peers and one for third parties, so that each group reads in one thread.
 
@@ -94,11 +94,11 @@ class SetServer:
             work = partial(self._files[is_named].reply, reader, request, is_named=is_named)
             reply, seconds = await asyncio.to_thread(_timed, work)
             if allowance is not None:
-                allowance.take(max(len(reply.data), int(seconds * BYTES_PER_PROCESSOR_SECOND)))
+                allowance.spend(max(len(reply.data), int(seconds * BYTES_PER_PROCESSOR_SECOND)))
         return reply
 
-    def _allowance(self, address: str) -> ByteAllowance:
-        found = self._allowances.get(address) or ByteAllowance(
+    def _allowance(self, address: str) -> TokenBucket:
+        found = self._allowances.get(address) or TokenBucket(
             FILE_BURST_BYTES, FILE_BYTES_PER_SECOND, time.monotonic()
         )
         put_bounded(self._allowances, address, found, ADDRESSES_MAX, refresh=True)

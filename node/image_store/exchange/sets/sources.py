@@ -58,7 +58,7 @@ class _OpenRequest:
 
 
 class SetSource:
-    """A peer that speaks wire version 5. It answers requests in their order."""
+    """A peer from which files are requested. It answers requests in their order."""
 
     def __init__(
         self, peer: PeerId, *, send: Callable[[GetSetFiles], None], clock: ReplyClock, is_named: bool

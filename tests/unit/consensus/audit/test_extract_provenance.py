@@ -150,9 +150,13 @@ def test_withdrawn_stages_are_told_with_the_reason() -> None:
     assert {fact.id: fact.retractions for fact in told.stages if fact.retractions} == {
         target: ((ADMIN.public, f"reason {number}"),) for number, target in enumerate(withdrawn)
     }
-    assert set(told.retracted_stage_types) == {StageType.TRAINING, StageType.DATASET, StageType.PRIVACY}
+    assert {fact.stage.stage_type for fact in told.stages if fact.retractions} == {
+        StageType.TRAINING,
+        StageType.DATASET,
+        StageType.PRIVACY,
+    }
     assert (told.retracted_height, told.record_retractions) == (0, ())
-    assert provenance().retracted_stage_types == ()
+    assert not any(fact.retractions for fact in provenance().stages)
 
 
 def test_provenance_includes_later_statements() -> None:

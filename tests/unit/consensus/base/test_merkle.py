@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 import pytest
@@ -45,25 +44,10 @@ def test_a_kept_tree_proves_the_same(size: int) -> None:
     assert size * 32 <= tree.byte_count <= (2 * size + 3) * 32
 
 
-@pytest.mark.parametrize("case", PUBLISHED["consistency"], ids=lambda c: f"{c['old_size']}to{c['new_size']}")
-def test_consistency_proofs_are_published(case: dict[str, Any]) -> None:
-    old, new, proof = case["old_size"], case["new_size"], _proof(case)
-    assert merkle.consistency_proof(LEAVES[:new], old) == proof
-    merkle.check_consistency(
-        old_size=old, new_size=new, old_root=ROOTS[old - 1], new_root=ROOTS[new - 1], proof=proof
-    )
-
-
 @pytest.mark.parametrize("index", [-1, 3])
 def test_inclusion_proof_needs_a_leaf(index: int) -> None:
     with pytest.raises(IndexError, match=f"^leaf index: expected 0 to 2, got {index}$"):
         merkle.inclusion_proof(LEAVES[:3], index)
-
-
-@pytest.mark.parametrize("old_size", [-1, 4])
-def test_consistency_proof_needs_a_smaller_tree(old_size: int) -> None:
-    with pytest.raises(ValueError, match=f"^old size: expected 0 to 3, got {old_size}$"):
-        merkle.consistency_proof(LEAVES[:3], old_size)
 
 
 def _check_inclusion(**changed: object) -> None:
@@ -117,73 +101,6 @@ def test_inner_node_never_passes_as_leaf() -> None:
         merkle.check_inclusion(leaf=merkle.leaf_hash(pair), index=0, size=1, proof=(), root=ROOTS[1])
 
 
-def _check_consistency(**changed: object) -> None:
-    arguments: dict[str, object] = {
-        "old_size": 3,
-        "new_size": 7,
-        "old_root": ROOTS[2],
-        "new_root": ROOTS[6],
-        "proof": merkle.consistency_proof(LEAVES[:7], 3),
-    }
-    merkle.check_consistency(**(arguments | changed))  # type: ignore[arg-type]
-
-
-CONSISTENT = merkle.consistency_proof(LEAVES[:7], 3)
-
-
-REFUSED_CONSISTENCY: list[tuple[dict[str, object], str, object, object]] = [
-    ({"old_size": -1}, "consistency proof sizes", "old size 0 to 7", -1),
-    ({"old_size": 8}, "consistency proof sizes", "old size 0 to 7", 8),
-    ({"old_size": 0, "old_root": merkle.EMPTY_ROOT}, "consistency proof length", 0, 4),
-    (
-        {"old_size": 0, "new_size": 0, "proof": ()},
-        "consistency proof",
-        merkle.EMPTY_ROOT.hex(),
-        ROOTS[2].hex(),
-    ),
-    (
-        {"old_size": 0, "new_size": 0, "old_root": merkle.EMPTY_ROOT, "proof": ()},
-        "consistency proof",
-        merkle.EMPTY_ROOT.hex(),
-        ROOTS[6].hex(),
-    ),
-    ({"old_root": ROOTS[2][1:]}, "consistency proof", "hashes of 32 bytes", "31 bytes"),
-    ({"new_root": ROOTS[6] + b"x"}, "consistency proof", "hashes of 32 bytes", "33 bytes"),
-    ({"proof": (*CONSISTENT[:3], b"")}, "consistency proof", "hashes of 32 bytes", "0 bytes"),
-    ({"old_size": 7}, "consistency proof length", 0, 4),
-    ({"old_size": 0, "proof": ()}, "consistency proof", merkle.EMPTY_ROOT.hex(), ROOTS[2].hex()),
-    ({"old_size": 7, "proof": ()}, "consistency proof", ROOTS[6].hex(), ROOTS[2].hex()),
-    ({"proof": ()}, "consistency proof length", "at least 1", 0),
-    ({"proof": CONSISTENT[:-1]}, "consistency proof length", "nodes up to the root", 3),
-    ({"old_size": 4, "proof": ()}, "consistency proof length", "nodes up to the root", 0),
-    ({"proof": (*CONSISTENT, bytes(32))}, "consistency proof length", "no more nodes at the root", 5),
-    ({"old_root": ROOTS[1]}, "consistency proof", f"old root {ROOTS[1].hex()}", ROOTS[2].hex()),
-    ({"new_root": ROOTS[5]}, "consistency proof", f"new root {ROOTS[5].hex()}", ROOTS[6].hex()),
-]
-
-
-@pytest.mark.parametrize("changed, what, expected, got", REFUSED_CONSISTENCY)
-def test_consistency_is_refused_for_what_is_wrong(
-    changed: dict[str, object], what: str, expected: object, got: object
-) -> None:
-    _check_consistency()
-    with pytest.raises(ProofError) as caught:
-        _check_consistency(**changed)
-    assert (caught.value.what, caught.value.expected, caught.value.got) == (what, expected, got)
-
-
-@pytest.mark.parametrize("changed", [{"old_size": 2}, {"proof": (bytes(32), *CONSISTENT[1:])}])
-def test_consistency_refuses_what_leads_elsewhere(changed: dict[str, object]) -> None:
-    with pytest.raises(ProofError):
-        _check_consistency(**changed)
-
-
-def test_consistency_from_nothing_and_to_itself() -> None:
-    _check_consistency(old_size=0, old_root=merkle.EMPTY_ROOT, proof=())
-    _check_consistency(old_size=7, old_root=ROOTS[6], proof=())
-    assert merkle.consistency_proof(LEAVES, 0) == merkle.consistency_proof(LEAVES, 8) == ()
-
-
 MANY = [merkle.leaf_hash(bytes([number])) for number in range(70)]
 MANY_ROOTS = [merkle.root(MANY[:size]) for size in range(len(MANY) + 1)]
 
@@ -209,22 +126,3 @@ def test_every_leaf_has_a_proof(size: int) -> None:
             merkle.check_inclusion(
                 leaf=MANY[index], index=index, size=size, proof=(*proof, bytes(32)), root=MANY_ROOTS[size]
             )
-
-
-@pytest.mark.parametrize("new", [*range(1, 10), 17, 24, 33, 48, 65, 68, 70])
-def test_every_smaller_tree_is_consistent(new: int) -> None:
-    for old in range(1, new + 1):
-        proof = merkle.consistency_proof(MANY[:new], old)
-        check = partial(
-            merkle.check_consistency,
-            old_size=old,
-            new_size=new,
-            old_root=MANY_ROOTS[old],
-            new_root=MANY_ROOTS[new],
-        )
-        check(proof=proof)
-        with pytest.raises(ProofError, match="consistency proof length"):
-            check(proof=(*proof, bytes(32)))
-        for cut in range(len(proof)):
-            with pytest.raises(ProofError):
-                check(proof=proof[:cut])

@@ -85,7 +85,8 @@ def test_new_advice_replaces_the_steps_of_the_old():
     assert error.steps == ()
 
 
-def test_subclass_may_use_the_names_steps_and_advice_for_its_own_values():
+def test_subclass_may_use_the_name_advice_for_its_own_value():
     error = ReportedError("too long")
-    error.steps, error.advice = 3, ["wait"]
-    assert (error.steps, str(error), error.without_advice()) == (3, "too long", "too long")
+    error.advice = ["wait"]
+    assert str(error) == "too long"
+    assert error.without_advice() == "too long"

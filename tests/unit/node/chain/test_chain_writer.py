@@ -171,20 +171,6 @@ async def test_a_listener_that_fails_keeps_nobody_else_from_hearing(
     assert told[0].connected == (block,)
 
 
-async def test_programs_may_set_a_listener_beside_those_that_subscribed(
-    builder: ChainBuilder, chain_writer: ChainWriter
-) -> None:
-    told: list[str] = []
-    chain_writer.blocks_taken.subscribe(lambda: told.append("subscribed"))
-    chain_writer.on_blocks()
-    chain_writer.on_blocks = lambda: told.append("replaced")
-    before = chain_writer.on_blocks
-    chain_writer.on_blocks = lambda: [before(), told.append("set")]
-    chain_writer.subscribe(lambda update, _drops: told.append(f"{len(update.connected)} connected"))
-    await chain_writer.add_blocks([builder.mine()], nobody)
-    assert told == ["1 connected", "subscribed", "replaced", "set"]
-
-
 async def test_a_change_is_finished_when_its_caller_is_cancelled(
     builder: ChainBuilder, chain_writer: ChainWriter, disk: FaultyDisk
 ) -> None:

@@ -48,11 +48,6 @@ def test_nothing_is_wrong_with_a_new_node(config: NodeConfig) -> None:
     assert bad(config) == {}
 
 
-def test_checkpoints_that_have_stopped_are_found() -> None:
-    states = [doctor_checks.examine_checkpoint(1_000, height).state for height in (None, 640, 960)]
-    assert states == [CheckSeverity.WARNING, CheckSeverity.WARNING, CheckSeverity.GOOD]
-
-
 def test_what_is_missing_is_named_with_its_advice(
     config: NodeConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,7 +9,6 @@ from facechain.consensus import params
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.maintenance.doctor_peer_versions import examine_peer_versions
 from facechain.node.maintenance.snapshot import export_snapshot
 from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWriter
 from facechain.node.store.lmdb_store import LmdbStore
@@ -91,25 +90,3 @@ def test_flipped_bit_in_a_version_is_damage(tmp_path, capsys):
             lambda writer: writer.put(Table.HEADERS, tip, b"\1" + writer.get(Table.HEADERS, tip)[1:])
         )
     assert db(capsys, "verify", tmp_path)[0] == 2
-
-
-@pytest.mark.parametrize(
-    "build, newest",
-    [
-        ("0.1.0", 1),
-        ("0.1.0.post20261225204526+ga9bab1c7", 2),
-        ("0.4.0.post20261229014101+gdf6eb01b", 2),
-        ("0.5.0.post20261230033329+g75fde83b", 3),
-        ("0.6.0", 3),
-        ("0.10.0", 3),
-        ("0.5.0.post0+unknown.commit", 3),
-    ],
-)
-def test_doctor_names_peers_that_are_too_old(build, newest):
-    peers = [{"address": "192.0.2.1:7440", "user_agent": f"facechain/{build}"}]
-    for version in (2, 3):
-        status = {"block_version": 1, "upgrade": {"version": version, "activation_height": 9}}
-        found = [item.found for item in examine_peer_versions(status, peers)]
-        assert ["192.0.2.1:7440" in text for text in found] == [True] * (newest < version)
-    assert bool(list(examine_peer_versions({"block_version": 2, "upgrade": None}, peers))) is (newest < 3)
-    assert not list(examine_peer_versions({"block_version": 3, "upgrade": None}, peers))

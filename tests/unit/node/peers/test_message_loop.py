@@ -25,7 +25,6 @@ from facechain.node.sync.actions import Punish, Send
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.messages import (
     AnnounceBlock,
-    BodyChunk,
     GetBody,
     GetHeaders,
     GetLeaves,
@@ -164,42 +163,28 @@ async def test_an_invalid_block_is_not_blamed_on_a_peer_that_merely_announced_it
         assert len(node.node.hub.links) >= 1
 
 
-@pytest.mark.parametrize("version", [2, 3])
-async def test_leaves_are_asked_for_and_served_from_version_3_on(
-    node: LiveNode, genesis: Genesis, builder: ChainBuilder, version: int
+async def test_leaves_are_asked_for_and_served(
+    node: LiveNode, genesis: Genesis, builder: ChainBuilder
 ) -> None:
     block = builder.mine([builder.statement(SUBMITTER, Cancel(note=str(number))) for number in range(3)])
     said = block.body.statements
     leaves = Leaves(block_hash=block.hash, byte_count=block.body.byte_count(), leaves=block.body.leaves())
-    async with peer_of(node, genesis, versions=(1, version)) as peer:
+    async with peer_of(node, genesis) as peer:
         for item in said[:2]:
             await offer(peer, item)
         await node.until(lambda: len(node.node.pool) == 2)
         await peer.send(announcement(block, leaves=False))
-        if version == 2:
-            question = await receive(peer, GetBody)
-            assert question == GetBody(block_hash=block.hash, start=0, with_leaves=True)
-            chunk = BodyChunk(
-                block_hash=block.hash,
-                leaves=leaves.leaves,
-                byte_count=leaves.byte_count,
-                start=0,
-                statements=tuple(item.encode() for item in said),
-            )
-            await peer.send(chunk)
-        else:
-            assert await receive(peer, GetLeaves) == GetLeaves(block_hash=block.hash)
-            await peer.send(leaves)
-            assert await receive(peer, GetStatements) == GetStatements(leaves=(said[2].leaf,))
-            await peer.send(Statements(statements=(said[2].encode(),)))
+        assert await receive(peer, GetLeaves) == GetLeaves(block_hash=block.hash)
+        await peer.send(leaves)
+        assert await receive(peer, GetStatements) == GetStatements(leaves=(said[2].leaf,))
+        await peer.send(Statements(statements=(said[2].encode(),)))
         await node.until(lambda: node.tip == block.hash)
-    if version == 3:
-        async with peer_of(node, genesis, "asker") as asker:
-            await asker.send(GetLeaves(block_hash=block.hash))
-            assert await receive(asker, Leaves) == leaves
-            await asker.send(GetLeaves(block_hash=bytes(32)))
-            answer = await receive(asker, NotFound)
-            assert answer == NotFound(missing=Missing.LEAVES, hashes=(bytes(32),))
+    async with peer_of(node, genesis, "asker") as asker:
+        await asker.send(GetLeaves(block_hash=block.hash))
+        assert await receive(asker, Leaves) == leaves
+        await asker.send(GetLeaves(block_hash=bytes(32)))
+        answer = await receive(asker, NotFound)
+        assert answer == NotFound(missing=Missing.LEAVES, hashes=(bytes(32),))
 
 
 async def test_an_invalid_block_of_a_peers_own_chain_bans_it(

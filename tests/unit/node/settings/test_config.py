@@ -160,7 +160,6 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         detector_certificate_key=Path("/key.pem"),
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
-        wire_version=1,
         mirror=True,
         mirror_authors=(HASH,),
         mirror_peers=(PeerPattern.parse("10.0.0.0/8"),),

@@ -24,7 +24,7 @@ FIRST, SECOND = 1, 2
 class Receiver:
     """A machine with two peers, and a block of ten statements of which some wait here."""
 
-    def __init__(self, *, here: int, version: int = 3) -> None:
+    def __init__(self, *, here: int) -> None:
         self.builder = ChainBuilder(make_genesis())
         said = [self.builder.statement(SUBMITTER, Cancel(note=str(number))) for number in range(10)]
         self.block = self.builder.mine(said)
@@ -34,7 +34,7 @@ class Receiver:
         self.sync = Synchronizer(self.chain, self.pool.get)
         self.now = 0.0
         for peer in (FIRST, SECOND):
-            self.sync.on_connected(peer, self.now, version=version)
+            self.sync.on_connected(peer, self.now)
 
     def announce(self, peer: int, *, leaves: bool) -> list[Action]:
         message = announcement(self.block, leaves=leaves)
@@ -77,12 +77,6 @@ def test_nothing_travels_when_all_is_here_and_a_whole_body_when_nothing_is() -> 
     empty.announce(FIRST, leaves=False)
     asked = wire.GetBody(block_hash=empty.block.hash, start=0, with_leaves=False)
     assert empty.sync.on_leaves(FIRST, empty.leaves(), 0.1) == [Send(FIRST, asked)]
-
-
-def test_peers_of_earlier_versions_are_asked_for_the_body() -> None:
-    node = Receiver(here=8, version=2)
-    asked = wire.GetBody(block_hash=node.block.hash, start=0, with_leaves=True)
-    assert node.announce(FIRST, leaves=False) == [Send(FIRST, asked)]
 
 
 def test_who_announces_with_leaves_is_not_made_to_wait_for_the_answer() -> None:
@@ -144,10 +138,9 @@ def test_a_branch_with_no_more_work_than_the_tip_is_not_asked_for() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [1, 2, 3])
-def test_no_statement_travels_twice_in_a_mesh_from_version_3_on(version: int) -> None:
+def test_no_statement_travels_twice_in_a_mesh() -> None:
     builder = ChainBuilder(make_genesis())
-    net = Gossip(builder.genesis, 8, seed=6, version=version)
+    net = Gossip(builder.genesis, 8, seed=6)
     for left in range(8):
         for right in range(left):
             net.connect(left, right)
@@ -162,5 +155,6 @@ def test_no_statement_travels_twice_in_a_mesh_from_version_3_on(version: int) ->
     assert {node.height for node in net.nodes} == {4}
     fetched = sum(node.sync.counts.statements_fetched for node in net.nodes)
     asked = sum(len(node.sent_of(wire.GetLeaves)) for node in net.nodes)
-    assert (fetched == 0, asked > 0) == ((True, True) if version == 3 else (False, False))
+    assert fetched == 0
+    assert asked > 0
     assert not any(node.punished for node in net.nodes)

@@ -5,7 +5,6 @@ import pytest
 from facechain.consensus.payloads import Cancel
 from facechain.node.sync.actions import Send
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.messages import GetBody
 from facechain.node.wire.slow_transfer import SlowTransfer
 from facechain.system.tcp_progress import TcpProgress
@@ -56,7 +55,7 @@ def test_block_arrives_over_a_connection_that_is_down_whenever_a_request_times_o
         node.take(node.sync.on_disconnected(3, node.now))
         node.run(0.5)
         node.peers[3] = theirs
-        node.take(node.sync.on_connected(3, node.now, version=PROTOCOL_VERSIONS[1]))
+        node.take(node.sync.on_connected(3, node.now))
         node.deliver(3, [Send(US, theirs.sync.status())])
     assert node.is_done
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.wire.codec import encode
 from facechain.node.wire.errors import DisconnectReason, PeerFault
-from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.limits import PACE_SHARE
 from facechain.node.wire.messages import (
     BY_TYPE,
@@ -29,8 +29,7 @@ from facechain.node.wire.messages import (
     Proof,
     Statements,
 )
-from facechain.node.wire.session_rules import Session, TokenBucket
-from support.wire import largest_message
+from facechain.node.wire.session_rules import Session
 
 SESSION_MESSAGES = [spec for spec in MESSAGES if spec.phase is not Phase.HANDSHAKE]
 HASH = b"\x01" * 32
@@ -46,7 +45,7 @@ def refused(session: Session, frame: bytes, now: float = 0.0) -> str:
 
 
 def test_a_bucket_gives_its_size_at_once_and_then_its_rate() -> None:
-    bucket = TokenBucket(60, 100.0)
+    bucket = TokenBucket.per_minute(60, 100.0)
     assert [bucket.take(100.0) for _ in range(61)] == [True] * 60 + [False]
     assert bucket.seconds_until_next(100.0) == pytest.approx(1.0)
     assert not bucket.take(100.9)
@@ -57,7 +56,7 @@ def test_a_bucket_gives_its_size_at_once_and_then_its_rate() -> None:
 
 def test_a_wait_ends_however_sums_of_times_are_rounded() -> None:
     now = 1e9 / 3
-    bucket = TokenBucket(7, now)
+    bucket = TokenBucket.per_minute(7, now)
     for _ in range(2_000):
         waits = 0
         while delay := bucket.seconds_until_next(now):
@@ -85,8 +84,8 @@ def test_every_row_accepts_its_rate_and_refuses_one_more(spec: MessageSpec) -> N
 @pytest.mark.parametrize("spec", SESSION_MESSAGES, ids=lambda spec: spec.name)
 def test_a_paced_sender_never_meets_its_peers_limit(spec: MessageSpec) -> None:
     """Even when the peer reads everything of the first minute only at its end."""
-    sender = TokenBucket(spec.per_minute * PACE_SHARE, 0.0)
-    receiver = TokenBucket(spec.per_minute, 0.0)
+    sender = TokenBucket.per_minute(spec.per_minute * PACE_SHARE, 0.0)
+    receiver = TokenBucket.per_minute(spec.per_minute, 0.0)
     now, sent = 0.0, 0
     while now <= 60.0:
         if sender.take(now):
@@ -187,20 +186,3 @@ def test_bytes_are_counted_by_name_both_ways() -> None:
 def test_every_reply_but_not_found_answers_one_type_of_request() -> None:
     for reply in REPLIES - {NotFound}:
         assert sum(reply in spec.replies for spec in MESSAGES) == 1, reply
-
-
-@pytest.mark.parametrize("spec", [spec for spec in MESSAGES if spec.since > 1], ids=lambda spec: spec.name)
-def test_a_later_versions_message_is_unknown_on_an_earlier_connection(spec: MessageSpec) -> None:
-    message = largest_message(spec.message)
-    now, before = Session(0.0, spec.since), Session(0.0, spec.since - 1)
-    for asked in (row.message for row in MESSAGES if spec.message in row.replies):
-        now.outgoing(largest_message(asked), 0.0)
-    assert now.incoming(now.outgoing(message, 0.0), 0.0) == message
-    assert refused(before, encode(message)) == DisconnectReason.UNKNOWN_MESSAGE
-    with pytest.raises(ValueError, match=f"expected a message of wire version {spec.since - 1}"):
-        before.outgoing(message, 0.0)
-
-
-def test_the_newest_version_is_the_one_that_the_newest_message_came_with() -> None:
-    assert max(spec.since for spec in MESSAGES) == PROTOCOL_VERSIONS[1]
-    assert {spec.since for spec in MESSAGES} <= set(range(PROTOCOL_VERSIONS[0], PROTOCOL_VERSIONS[1] + 1))

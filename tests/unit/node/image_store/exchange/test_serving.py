@@ -1,11 +1,11 @@
 """Images that peers ask for: how many a peer gets in a time."""
 
 from facechain.consensus.base.hashing import sha256
+from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.exchange import serving
 from facechain.node.image_store.exchange.serving import ImageServer
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide
-from facechain.node.sync.byte_rate_limit import ByteAllowance
 from facechain.node.wire.messages import GetFiles, GetHeldFiles
 
 
@@ -23,13 +23,13 @@ async def test_a_peer_that_had_its_share_is_told_that_there_is_nothing(tmp_path,
 
 
 def test_an_allowance_comes_back_with_time():
-    allowance = ByteAllowance(100, 10, 0.0)
+    allowance = TokenBucket(100, 10, 0.0)
     assert allowance.has_left(0.0)
-    allowance.take(150)
+    allowance.spend(150)
     assert [allowance.has_left(now) for now in (0.0, 5.0, 5.1)] == [False, False, True]
-    allowance.take(1)
+    allowance.spend(1)
     assert allowance.has_left(1e9)
-    allowance.take(100)
+    allowance.spend(100)
     assert not allowance.has_left(1e9)
 
 
