@@ -183,7 +183,7 @@ class RegisteredBatch:
     def plain_id(self) -> bytes:
         """The id of the batch's only part, or the id of its group if it has several parts.
 
-        Releases up to 0.8.0 use this id even if `is_version` is true.
+        Some stored data uses this id even if `is_version` is true.
         """
         return self.parts[0].id if len(self.parts) == 1 else self.provenance.header.group
 

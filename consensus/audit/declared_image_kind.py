@@ -16,7 +16,7 @@ COVERED_FACES: Final = "photograph with covered faces"
 COVERED_FACES_DETAIL: Final = ("faces", "covered")
 """Declares that the faces of anonymised photographs were only covered, so that nothing in them is generated.
 
-The stage also has `REPLACED_FACES_DETAIL`, without which earlier releases would call the images generated.
+The stage also has `REPLACED_FACES_DETAIL`.
 """
 COMPOSITE_DETAIL: Final = ("source_type", "composite")
 """The (key, value) pair in a model's training statement that declares its images only partly AI-generated."""

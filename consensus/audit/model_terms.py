@@ -28,7 +28,7 @@ CELEBA_GENERATORS: Final = frozenset(
         "ff95f518f8939bc71763b60e6f2d77f630d14d13dca2f822b85014765b2177ad",
     }
 )
-"""The SHA-256 of each released version of the generator `celeba-32`. Up to 0.4.0, their stages stated no terms."""
+"""The SHA-256 of each released version of the generator `celeba-32`. Some of their stages state no terms."""
 PORTRAITS_GENERATOR: Final = "40d597bca7c3a23dba01c08144614a6441faa3c528d883af532324cfc78b6ecc"
 FROM_PORTRAITS_TERMS: Final = (
     "credit FairFace (Kärkkäinen and Joo 2021, CC BY 4.0), because the model was trained from portraits"
@@ -68,7 +68,7 @@ def _ancestors(details: Mapping[str, str]) -> set[str]:
 def without_inherited_credit(terms: str | None) -> str | None:
     """Return `terms` without the duty to give credit that a model inherits from `portraits`.
 
-    Releases up to 0.8.0 did not add that duty to a model's terms.
+    Some registered models lack that duty in their terms.
     """
     return _without(FROM_PORTRAITS_TERMS, terms)
 

@@ -1,7 +1,7 @@
 """Decides whether the differential privacy bound ε that an author states for a model can be relied on.
 
-Earlier releases made training's random choices in a way that did not establish the stated ε. The provenance
-statement that gives ε therefore now has a field that says how those choices were made. Audits, the explorer
+Some registered models had training's random choices made in a way that did not establish the stated ε. The provenance
+statement that gives ε therefore has a field that says how those choices were made. Audits, the explorer
 and the privacy report read that field. Like ε itself, it is only the author's claim.
 """
 
@@ -25,8 +25,8 @@ PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
 """Describes a flawed way of drawing the random flips, shifts and labels for training images.
 
-Releases 0.1.0 and 0.2.0 of facechain drew them by an image's position in its batch, which breaks the
-differential privacy bound ε. Training statements from those releases do not say how they were drawn.
+Some models drew them by an image's position in its batch, which breaks the
+differential privacy bound ε. Their training statements do not say how they were drawn.
 """
 
 NOT_COVERED: Final = "dp_not_covered"
@@ -60,7 +60,7 @@ NOT_ESTABLISHED: Final = (
 REFERENCE: Final = "reference"
 """The key of the filter stage detail that holds a `FilterReference`.
 
-Releases up to 0.8.0 did not record it.
+Some registered stages lack it.
 """
 REFERENCE_LACKS: Final = "reference_does_not_cover"
 START_DATA: Final = "the data of the model that training started from"
@@ -68,7 +68,7 @@ COMPARISON: Final = "comparison"
 UNRELIABLE: Final = "unreliable"
 """The value of the detail `COMPARISON` if the real and the generated faces were not found to be framed alike.
 
-Releases up to 0.12.0 did not check that, so a stage without this detail proves nothing about the framing.
+A stage without this detail proves nothing about the framing.
 """
 UNRELIABLE_COMPARISON: Final = (
     "the comparison with real faces was unreliable, because they did not seem to be framed like the generated ones, "
@@ -170,7 +170,7 @@ def public_data_name(stages: Sequence[StageLike]) -> str | None:
 def public_details(details: Details, data_name: str | None) -> Details:
     """Return a stage's details with `data_name`, from `public_data_name`, in place of a plain digest.
 
-    Releases up to 0.11.0 wrote that digest into a private model's evaluation. Anyone who has all training images but
+    Some stored evaluations of private models contain that digest. Anyone who has all training images but
     one could use it to confirm a guess of the last.
     """
     if data_name is None or not re.fullmatch("[0-9a-f]{64}", dict(details).get(DATA_DIGEST, "")):

@@ -60,7 +60,7 @@ no such counts.
 """
 
 VERSION_WITHOUT_LINKS: Final = 1
-"""Oldest version of the proof file format, which older releases can read.
+"""Oldest version of the proof file format.
 
 It is written whenever a proof needs neither of the later additions: the administrators' checkpoints, and the
 counts of keys that withdrew or reproduced the image.

@@ -1,7 +1,7 @@
 """Decides whether an evaluation's stage may show the plain digest of the real faces that it measured.
 
 With that digest, anyone who has all of the images but one can confirm a guess of the last. It may therefore be
-published only if the generator's data set stage already shows it. Releases up to 0.12.0 also wrote it when a public
+published only if the generator's data set stage already shows it. Some stored evaluations also have it where a public
 generator was evaluated on other faces, such as the private faces of another run.
 """
 

@@ -3,7 +3,7 @@
 A store that was restored, emptied or cut looks like a healthy shorter chain. Without this record, a single server
 would mine other blocks in place of its final ones, and delete their uploads and backups.
 
-A data directory of an earlier release has no record. There, the highest vote in `votes/` takes its place, if that
+Some data directories have no record. There, the highest vote in `votes/` takes its place, if that
 key alone is a quorum. Any other vote may be for a block that never became final.
 """
 

@@ -3,7 +3,7 @@
 The database is only a cache of the store, and nothing tells it about changes. It records the hashes of the blocks
 that it has seen, and each query compares them with the caller's snapshot. Rows of blocks that have left the chain are
 deleted, and new blocks become a *gap*: a range of heights that is still to be read. A reorganisation, a restore, a
-rollback and the blocks that an earlier release wrote are thus all the same case. The file can be deleted whenever the
+rollback and the blocks that were stored without this index are thus all the same case. The file can be deleted whenever the
 node is stopped.
 
 Gaps are read from the newest block down. A node does that in the background (`api.indexing`). Meanwhile a query

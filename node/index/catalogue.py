@@ -263,7 +263,7 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         for position, *shown in self._rows("SELECT position, title, model_label FROM data_sets"):
             query = "UPDATE data_sets SET title_text = ?, model_text = ? WHERE position = ?"
             self._rows(query, *map(_searched, shown), position)
-        # The earlier release may have passed over versions that a later one registered.
+        # The stored index may lack versions that are registered on the chain.
         query = "SELECT min(position), max(position) FROM entries WHERE type = ?"
         ((first, last),) = self._rows(query, StageType.CLUSTERING)
         if first is not None:

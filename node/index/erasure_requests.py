@@ -1,7 +1,7 @@
 """Finds and remembers the requests, published in blocks, to erase image files.
 
-The requests are saved in a separate file next to the store, for three reasons. Older releases can still open
-the store. Requests published while an older release was running are found later. And a request stays in force
+The requests are saved in a separate file next to the store, for two reasons.
+Requests in blocks that were never searched are found later. And a request stays in force
 after a reorganisation or a restore. If the file is deleted, the blocks are searched again.
 """
 

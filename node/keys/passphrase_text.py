@@ -2,7 +2,7 @@
 
 Editors and shells add things that nobody sees or types: a byte-order mark, blank lines, spaces at the ends,
 another encoding, or accents as separate characters. A new key is encrypted with the text without them, so that
-the typed passphrase opens it. Keys from earlier releases were encrypted with the bytes, so both are tried.
+the typed passphrase opens it. Some stored keys are encrypted with the bytes, so both are tried.
 """
 
 import re
@@ -29,7 +29,7 @@ def typed_form(content: bytes) -> bytes | None:
 
 
 def without_line_end(content: bytes) -> bytes:
-    """Remove one line end, as earlier releases did with a passphrase file of any encoding."""
+    """Remove one line end, whatever the encoding, for keys that are encrypted with the bytes of a file."""
     return content.removesuffix(b"\n").removesuffix(b"\r")
 
 

@@ -32,11 +32,11 @@ SPARE_MAP_BYTES: Final = 1 << 30
 ADDED_LATER: Final = frozenset(
     table.value for table in (Table.PRUNED, Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
 ) | {Bucket.RECORD_INDEX.value}
-"""Tables that a store from an earlier release may lack. A node creates them when it opens the store."""
+"""Tables that a store may lack. A node creates them when it opens the store."""
 
 
 class TolerantReader(LmdbReader):
-    """A store reader that treats a missing table as empty, because stores from earlier releases lack some."""
+    """A store reader that treats a missing table as empty, because a store may lack some."""
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """Return the value under `key`, or None if the key or its whole table is missing."""

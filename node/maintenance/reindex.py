@@ -123,7 +123,7 @@ def reindex_node(
             )
         before_drop(dropped)
         with suppress(*UNREADABLE), reading_store(layout.store) as old:
-            record_of(layout, old).advance(old)  # an earlier release has left no record
+            record_of(layout, old).advance(old)  # the directory may have no record yet
 
     done = reindex(layout.store, progress, before_drop=check)
     if force:

@@ -1,8 +1,8 @@
 """Finds the API address of a data directory's node, so that commands do not reach another local node.
 
 A running node writes its addresses to `node.json`, and removes that file when it stops. `last-start.json`
-keeps the API address after the node has stopped. Releases up to 0.9.0 did not write `last-start.json`, so for
-their directories the address comes from the settings.
+keeps the API address after the node has stopped. In a directory without `last-start.json`,
+the address comes from the settings.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ _USUAL_ORIGINALS: Final = {
     "facechain-producer.service": "/etc/facechain/faces-passphrase",
     "facechain-witness.service": "/etc/facechain/admin-passphrase",
 }
-"""The passphrase file of each unit up to release 0.8.0. Those units do not set `ORIGINAL_VARIABLE`."""
+"""The passphrase file of each installed unit that does not set `ORIGINAL_VARIABLE`."""
 
 
 def explain_passphrase(unit: str, credential: Path, key: str) -> tuple[str, str]:

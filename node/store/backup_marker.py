@@ -3,7 +3,7 @@
 A backup is a data directory, so a node can start in it. The marker keeps a node out of an unfinished backup.
 It also records when a complete backup was opened for writing, after which its list of contents is out of
 date. The marker is in the store's folder so that a partial copy of a backup cannot easily have the store
-without it, and pass for the backup of an earlier release, which has no list.
+without it, and pass for a complete backup of the kind that has no list.
 """
 
 from __future__ import annotations

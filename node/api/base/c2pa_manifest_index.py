@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 FILE_NAME: Final = "manifests-2"
 EARLIER_FILE_NAME: Final = "manifests"
-"""The file name that the index of C2PA manifests had in release 0.2.0. Such a file is obsolete, and is deleted."""
+"""The name of an obsolete index of C2PA manifests, which is deleted if a data directory has one."""
 PARTS: Final = ("", "fetched")
 """The subfolders of the image folder to scan: the folder itself for uploads, and `fetched` for files from peers.
 

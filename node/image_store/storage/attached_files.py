@@ -38,7 +38,7 @@ from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
 from .upload_list import UploadList
 
 FOLDER: Final = "labels"
-"""Name of the subfolder inside the folder of uploads. Released nodes have their published labels there."""
+"""Name of the subfolder inside the folder of uploads. Published labels are stored there too."""
 PARTIAL_SUFFIX: Final = ".part"
 UPLOAD_PAUSE_SECONDS: Final = 300.0
 """After a longer pause between two pieces, an upload counts as abandoned."""

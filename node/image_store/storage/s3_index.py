@@ -21,7 +21,7 @@ from typing import Any, Final
 from facechain.node.base.sqlite_files import connect, delete_database, is_damage, start_writing, version_of
 
 VERSION: Final = 1
-"""The version of the tables. Releases up to 0.9.0 write the same tables, with the version 0."""
+"""The version of the tables. A file with the version 0 has the same tables."""
 HEAD_BYTES: Final = 16
 """Number of leading bytes of each file that the index keeps, enough to show whether the file is encrypted."""
 
@@ -52,7 +52,7 @@ CREATE TRIGGER replaced BEFORE INSERT ON files WHEN new.state != 0 BEGIN
 END;
 COMMIT;
 """
-"""Spares a start from counting the files. Triggers keep the totals right even while an earlier release writes.
+"""Spares a start from counting the files. Triggers keep the totals right whatever writes to the file.
 
 The last one is needed because INSERT OR REPLACE runs no trigger for the row that it deletes.
 """

@@ -60,8 +60,7 @@ CREATE TABLE IF NOT EXISTS set_notes_1 (note TEXT, batch BLOB, PRIMARY KEY (note
 """
 """Creates the tables for attached files, and moves the rows of `labels` into `attachments`.
 
-Release 0.8.0 uses only `labels`, which it refills by itself, and ignores the other tables. The schema version
-therefore stays the same.
+Some stored lists have only `labels`, with the same schema version. The other tables are added on opening.
 """
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
 _SETTINGS: Final = "PRAGMA recursive_triggers = ON;"

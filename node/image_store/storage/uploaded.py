@@ -95,7 +95,7 @@ class UploadedFiles(HashedFiles):
     def survey(self) -> Iterator[None]:
         """Update the list of uploads from the files on disk, and delete partly written files.
 
-        Yields after each short step. This finds files left by an earlier release, a restore or a crash. It
+        Yields after each short step. This finds unlisted files, as after a restore or a crash. It
         also notices files that were lost or truncated.
         """
         if not self._surveyed.is_set():
@@ -153,8 +153,8 @@ class UploadedFiles(HashedFiles):
     def _doubtful(self, digests: Collection[bytes]) -> list[bytes]:
         """Return the local files that must be hashed, because their size does not prove them complete.
 
-        Normally the list has the size of a verified file, so a matching size is enough. Up to release 0.8.0,
-        however, a survey also listed files that a power cut had truncated. The first survey after a start
+        Normally the list has the size of a verified file, so a matching size is enough. Some stored lists,
+        however, include files that a power cut had truncated. The first survey after a start
         therefore does not trust a size that such a file could have.
         """
         listed, is_first = self.listed.sizes(digests), not self._surveyed.is_set()

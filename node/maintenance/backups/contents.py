@@ -6,7 +6,7 @@ and `lost_by_node` if that file was taken from an earlier backup. The hash of th
 backup's marker (`store.backup_marker`), which is written last. Paths are relative, and times and permissions
 are not compared, so a backup can be moved or copied.
 
-Releases up to 0.4.0 wrote neither the list nor the marker. In their backups only the images can be checked,
+Some backups have neither the list nor the marker. In those, only the images can be checked,
 because each image is named by its hash.
 """
 
@@ -77,7 +77,7 @@ class Inspection:
     size_bytes: int = 0
     not_checked: list[str] = field(default_factory=list)
     origins: tuple[str, ...] = ()
-    """The paths of the data directory that was backed up, with and without links. Releases up to 0.7.0 recorded none."""
+    """The paths of the data directory that was backed up, with and without links. Some backups record none."""
     lost_by_node: list[str] = field(default_factory=list)
     """The paths of the uploads that the node had lost, and that were taken from an earlier backup."""
     saved_damaged: list[str] = field(default_factory=list)

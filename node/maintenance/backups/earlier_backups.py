@@ -1,7 +1,7 @@
 """Copies uploads that the node has lost from earlier backups into a new backup.
 
 The earlier backups are the folders `latest` and `previous` beside the new one, which the nightly timer is
-about to replace. They are found by name, so this also works with timers that earlier releases installed.
+about to replace. They are found by name, so this also works with timers that are already installed.
 
 A file is copied only if its content matches the hash in its name. It therefore does not matter whether an
 earlier backup is complete, or which node it belongs to.

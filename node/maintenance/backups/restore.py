@@ -159,7 +159,7 @@ def _prepare_drop(source: DataDir, layout: DataDir, reading: Access, before_drop
     if dropped and dropped.final:
         before_drop(dropped)
         with suppress(*UNREADABLE), reading_store(layout.store) as old:
-            record_of(layout, old).advance(old)  # an earlier release has left no record
+            record_of(layout, old).advance(old)  # the directory may have no record yet
     return dropped is not None
 
 

@@ -104,7 +104,7 @@ def _listed(layout: DataDir) -> Iterator[Upload]:
     with _open_list(layout) as listed:
         for (digest,) in listed.execute("SELECT digest FROM files WHERE location != ?", (Location.BUCKET,)):
             yield Upload(digest=digest)
-        for table in _tables(listed) & {"labels", "attachments"}:  # release 0.8.0 has only the first
+        for table in _tables(listed) & {"labels", "attachments"}:  # some lists have only the first
             for batch, digest in listed.execute(f"SELECT batch, digest FROM {table}"):  # noqa: S608 - a constant
                 yield Upload(digest=digest, batch=batch)
 
