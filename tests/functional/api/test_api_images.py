@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from facechain.cli.common import registrar
 from facechain.cli.main import run
+from facechain.cli.operate import upload_registration
 from facechain.cli.operate.upload_registration import register
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.api.handlers import register_images
@@ -122,7 +122,7 @@ async def test_what_one_request_and_all_together_may_take_is_bounded(
     museum = tokens.add("museum", Scope.SUBMIT, SUBMITTER)
     two = packed(*((f"{number}.png", make_picture(number).data) for number in range(2)))
     async with serve(LoneNode(make_genesis()), tokens=tokens, register=register) as served:
-        monkeypatch.setattr(registrar, "FILES_MAX", 1)
+        monkeypatch.setattr(upload_registration, "FILES_MAX", 1)
         status, content = await send(served, museum, two, ZIP)
         assert (status, content["error"]["expected"]) == (400, "at most 1 files")
         monkeypatch.setattr(register_images, "REGISTRATIONS_MAX", 0)

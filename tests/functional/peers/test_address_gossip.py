@@ -38,14 +38,13 @@ def genesis() -> Genesis:
 
 @contextlib.asynccontextmanager
 async def visit(
-    node: LiveNode, genesis: Genesis, name: str, *, versions: tuple[int, int] = (1, 2), port: int = 0
+    node: LiveNode, genesis: Genesis, name: str, *, port: int = 0
 ) -> AsyncIterator[PeerConnection]:
     """Connect as a peer whose every message the test writes."""
     local = LocalNode(
         key=NodeKey.from_seed(seed(name)),
         network_id=genesis.network_id,
         user_agent=name,
-        versions=versions,
         listen_port=port,
     )
     address = node.addresses.peer
