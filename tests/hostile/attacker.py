@@ -24,6 +24,7 @@ from facechain.consensus.base.signing import NodeKey, Purpose
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.errors import PeerFault
+from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.tls import client_context
 
 MessageT = TypeVar("MessageT")
@@ -60,7 +61,7 @@ class Identity:
     network_id: bytes
     user_agent: str = "attacker"
     listen_port: int = 0
-    versions: tuple[int, int] = (1, 2)
+    versions: tuple[int, int] = PROTOCOL_VERSIONS
 
     def hello(self, role: wire.HandshakeRole = wire.HandshakeRole.INITIATOR, **changes: Any) -> wire.Hello:
         """Return an honest Hello, `changes` applied."""

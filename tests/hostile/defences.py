@@ -73,7 +73,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "certificate": patched(
         "node.wire.handshake", hmac=type("hmac", (), {"compare_digest": staticmethod(yes)})
     ),
-    "versions": patched("node.wire.handshake", _agree=lambda _ours, _theirs: 2),
+    "versions": patched("node.wire.handshake", _agree=lambda _ours, _theirs: 5),
     "network-id": removals.other_networks_agree,
     "own-key": together(removals.own_key_is_strange, patched("node.wire.handshake", verify_signature=yes)),
     "roles": together(
