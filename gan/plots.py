@@ -15,6 +15,8 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
+from facechain.consensus.base.display import counted
+
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
@@ -107,7 +109,7 @@ def cluster_scatter(
         name = "one face" if cluster is None else f"cluster {cluster}"
         colour = "#7fa8c9" if cluster is None else colours[cluster]
         axes.plot(x, y, markersize=diameter, color=colour, label=name, **style)  # type: ignore[arg-type]
-    title = f"{_counted(int(sizes.sum()), 'face')} in {_counted(len(sizes), 'cluster')}"
+    title = f"{counted(int(sizes.sum()), 'face')} in {counted(len(sizes), 'cluster')}"
     if faces:
         title += (
             ", each with its representative"
@@ -172,7 +174,7 @@ def size_histogram(sizes: NDArray[np.int64], path: Path) -> None:
     for axis in (axes.xaxis, axes.yaxis):
         axis.set_major_locator(MaxNLocator(6, integer=True, min_n_ticks=1))
     span = f"{smallest:,} to {largest:,} faces, with a median of {np.median(sizes):,.10g}"
-    axes.set_title(f"{_counted(len(sizes), 'cluster')} of {span}", loc="left", fontsize=9, y=1)
+    axes.set_title(f"{counted(len(sizes), 'cluster')} of {span}", loc="left", fontsize=9, y=1)
     save_for_print(_render(figure), path)
 
 
@@ -314,7 +316,3 @@ def _cluster_axis(axes: Axes, sizes: NDArray[np.int64]) -> list[int]:
     which = "" if len(shown) == len(sizes) else f" (the {len(shown)} largest of {len(sizes):,})"
     axes.set_xlabel(f"cluster{which}")
     return shown
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"

@@ -25,6 +25,7 @@ from weakref import WeakValueDictionary
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.display import size_text
 from facechain.consensus.base.steps import Step
 from facechain.system.errors import ConfigError, MissingPackageError
 from facechain.system.gpus import has_cuda_driver
@@ -220,7 +221,7 @@ def read_model_file(path: Path) -> bytes:
     try:
         if path.stat().st_size > MAX_FILE_BYTES:
             raise ConfigError(
-                f"{path} is larger than the limit of {MAX_FILE_BYTES >> 20} MiB", advice=MODEL_ADVICE
+                f"{path} is larger than the limit of {size_text(MAX_FILE_BYTES)}", advice=MODEL_ADVICE
             )
         return path.read_bytes()
     except OSError as error:

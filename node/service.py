@@ -16,6 +16,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.ed25519 import check_library
 from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, SealedHeader
@@ -448,8 +449,7 @@ class Node:
                 tip.hash.hex(),
             )
         else:
-            noun = "statement" if statements == 1 else "statements"
-            _log.info("tip %d %s (%d %s)", tip.height, tip.hash.hex()[:16], statements, noun)
+            _log.info("tip %d %s (%s)", tip.height, tip.hash.hex()[:16], counted(statements, "statement"))
         self.version_watch.on_tip()
         if self._final_blocks is not None:
             self._final_blocks.on_tip()

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.display import size_text
+
 from .resources import group_limit, soft_limit, status_bytes
 
 THREAD_BYTES: Final = 256 << 20
@@ -68,7 +70,7 @@ def _ulimit_refusal(what: str) -> Refusal | None:
         return None
     return Refusal(
         what=what,
-        limit=f"the limit of {_gibibytes(size_bytes)} of {name}",
+        limit=f"the limit of {size_text(size_bytes)} of {name}",
         advice="raise that limit, or give the command fewer cores, for example with `taskset -c 0-3`",
     )
 
@@ -101,7 +103,3 @@ def _lacks_room_for_thread() -> bool:
             for field, limit in (("VmPeak", "RLIMIT_AS"), ("VmData", "RLIMIT_DATA"))
         )
     return True
-
-
-def _gibibytes(size_bytes: int) -> str:
-    return f"{size_bytes / 2**30:,.1f} GiB"

@@ -15,6 +15,7 @@ from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.reinstatement import Target, split_targets
 
@@ -292,7 +293,7 @@ def reinstate(
 
 def describe_reinstatement(count: int) -> str:
     """Return what a proposal with `count` targets asks for."""
-    return f"reinstate {count:,} {'target' if count == 1 else 'targets'}"
+    return f"reinstate {counted(count, 'target')}"
 
 
 def _trace(subject: str, since: int, api: str, data_dir: DataDir) -> Theft:

@@ -18,10 +18,11 @@ from facechain.cli.common.ray_options import EngineOptions, engine_options
 from facechain.cli.common.submit_image_batch import bars
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.display import counted
 
 from .face_options import FaceOptions, face_options
 from .output_options import output_options
-from .report import counted, print_report
+from .report import print_report
 from .review import review_options, run_and_review
 
 if TYPE_CHECKING:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.output import emit, say, say_warning
+from facechain.consensus.base.display import counted
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -146,8 +147,3 @@ def _visible(kept: int, dropped: int, undecided: int) -> list[str]:
     cause = "dropped or missed under an earlier release," if undecided else "dropped"
     phrases = [f"{counted(kept, 'real face')} kept"] if kept else []
     return phrases + ([f"{counted(dropped, 'detection')} {cause} and left visible"] if dropped else [])
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a number with its noun, such as "1 face" or "2 faces"."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"

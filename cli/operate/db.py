@@ -27,6 +27,7 @@ from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm, confirm_loss, yes_option
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError, changed_command
+from facechain.consensus.base.display import counted, size_text
 from facechain.consensus.base.steps import Step
 from facechain.node.repair_advice import Notice, command_in
 
@@ -203,9 +204,7 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
     rows = [
         (item.name, f"{item.rows:,}", f"{item.size_bytes:,}", str(item.depth)) for item in store_stats.tables
     ]
-    headline = (
-        f"STORED: the chain up to height {store_stats.height}, in {store_stats.file_bytes / 2**20:,.1f} MiB"
-    )
+    headline = f"STORED: the chain up to height {store_stats.height}, in {size_text(store_stats.file_bytes)}"
     lines = [*_answer(headline, numbers), "", *columns(("TABLE", "ROWS", "BYTES", "DEPTH"), rows)]
     emit({**numbers, "tables": tables}, as_json=as_json, lines=lines)
 
@@ -257,10 +256,7 @@ def _emit_copy(headline: str, place: dict[str, str], done: Backup, *, others: st
         shown["former_store"] = str(done.former_store)
     content = {**place, **shown}
     rows = [
-        *(
-            (item.name, f"{item.files:,} {'file' if item.files == 1 else 'files'}, {item.size_bytes:,} bytes")
-            for item in done.files
-        ),
+        *((item.name, f"{counted(item.files, 'file')}, {item.size_bytes:,} bytes") for item in done.files),
     ]
     if done.left_out:
         rows.append((others.replace("_", " "), ", ".join(done.left_out)))

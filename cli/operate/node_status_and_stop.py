@@ -15,6 +15,7 @@ from facechain.cli.output_formatting.blocks import STATUS_COLUMNS, block_table
 from facechain.cli.terminal_text import next_lines
 from facechain.client.base.errors import UnreachableError
 from facechain.client.base.node_url import without_credentials
+from facechain.consensus.base.display import counted
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -154,7 +155,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
         ("peers", content["peers"]),
         (
             "waiting",
-            f"{pool['statements']} statement{'s' * (pool['statements'] != 1)}, {pool['bytes']} bytes",
+            f"{counted(pool['statements'], 'statement')}, {pool['bytes']} bytes",
         ),
         ("published images", "not counted" if missing is None else f"{missing['count']:,} missing"),
         *set_rows(content.get("data_sets")),

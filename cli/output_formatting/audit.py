@@ -17,7 +17,7 @@ from facechain.consensus.audit.model_terms import (
 from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Cause, Reason
-from facechain.consensus.base.display import SHORT_ID_DIGITS, time_text
+from facechain.consensus.base.display import SHORT_ID_DIGITS, counted, time_text
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.verdict.sentence_formatting import sentence
@@ -507,7 +507,7 @@ def _placement_rows(claim: AuditedRegistration, provenance: Provenance) -> Itera
     if provenance.record.cluster != NO_CLUSTER:
         yield "cluster", provenance.record.cluster
     count = provenance.confirmations
-    depth = f"{count:,} confirmation{'' if count == 1 else 's'}"
+    depth = counted(count, "confirmation")
     if claim.judged is None or claim.judged.voucher is None:
         depth += " on an unconfirmed chain"
     elif _is_final(claim.judged, provenance):

@@ -11,6 +11,7 @@ from facechain.client.base.node_url import without_credentials
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.revocation import Reason
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.title import title_of
@@ -48,7 +49,7 @@ from .data_set_statements import (
 from .image_findings import ImageFindings
 from .model_rows import set_model_rows
 from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
-from .short_texts import images_text, newer_version_lines
+from .short_texts import newer_version_lines
 
 _REASON_CHARACTERS_MAX: Final = 86
 """A longer reason why a folder is not exact is shown only by `--verbose`."""
@@ -184,7 +185,7 @@ def _presence_lines(found: BatchAudit) -> Iterator[str]:
     if found.folder is not None and found.result is not Result.NOT_FOUND:  # otherwise the headline says it
         yield _completeness(found)
     if found.moved:
-        yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} been renamed or moved."
+        yield f"Moved: {counted(found.moved, 'image')} {'has' if found.moved == 1 else 'have'} been renamed or moved."
 
 
 def _cautions(found: BatchAudit, *, is_offline: bool) -> Iterator[str]:
@@ -229,7 +230,7 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
         which = "1 shard has" if count == 1 else f"{count:,} shards have"
         yield f"{which} the contents that the author signed. Only the images inside were checked further."
     if count := found.unregistered_in_shards:
-        yield f"Not registered: {images_text(count)} in the shards. Nothing is claimed about what they show."
+        yield f"Not registered: {counted(count, 'image')} in the shards. Nothing is claimed about what they show."
     if found.not_looked_into:
         yield f"Compared by hash only, without being opened: {names_text(found.not_looked_into)}."
 
@@ -262,7 +263,7 @@ def _headline(found: BatchAudit) -> str:
     if found.folder is not None and found.missing:
         here = found.present + found.moved
         what = f"{here:,} from {what}" if here else f"no image is here, only other files of {what}"
-    return f"{what} {images_text(found.registered)}, registered as {_claims(found)}"
+    return f"{what} {counted(found.registered, 'image')}, registered as {_claims(found)}"
 
 
 def _terminal_headline(found: BatchAudit) -> str:
@@ -274,7 +275,7 @@ def _terminal_headline(found: BatchAudit) -> str:
     whole = "a batch"
     if len(found.batch.parts) < header.part_count:
         whole = f"part {header.part_index + 1} of {header.part_count} of a batch"
-    return f"{here:,} of the {images_text(found.registered)} in {whole}, registered as {_claims(found)}"
+    return f"{here:,} of the {counted(found.registered, 'image')} in {whole}, registered as {_claims(found)}"
 
 
 def _claims(found: BatchAudit) -> str:
@@ -286,7 +287,7 @@ def _faults(found: BatchAudit) -> str:
     counts = {problem: len(names) for problem, names in found.problems.items()}
     faults = []
     if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
-        faults.append(f"the registered model does not give {images_text(count)} of this batch")
+        faults.append(f"the registered model does not give {counted(count, 'image')} of this batch")
     unchecked = counts.pop(ImageProblem.UNPROVEN, 0)
     if found.labels is not None and found.labels.problems:
         counts.pop(ImageProblem.RELABELLED, 0)
@@ -298,9 +299,9 @@ def _faults(found: BatchAudit) -> str:
     is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
     for kind, count in counts.items():
         what = (
-            images_text(count).replace("image", "file")
+            counted(count, "image").replace("image", "file")
             if kind is ImageProblem.FOREIGN or found.attachments is not None
-            else images_text(count)
+            else counted(count, "image")
         )
         faults.append(f"{what} {'is' if count == 1 else 'are'} {kind}")
     if found.labels is not None and found.labels.is_missing and not found.is_subset:
@@ -308,7 +309,7 @@ def _faults(found: BatchAudit) -> str:
     if is_unvouched:
         faults.append("you have no trust anchor for this chain")
     if unchecked:
-        faults.append(f"{images_text(unchecked)} could not be checked")
+        faults.append(f"{counted(unchecked, 'image')} could not be checked")
     if faults or found.result is not Result.VERIFIED:
         return "; ".join(faults) or f"the batch is {found.result.value}"
     return ""

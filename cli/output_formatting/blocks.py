@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.output import columns, facts
-from facechain.consensus.base.display import time_text
+from facechain.consensus.base.display import counted, time_text
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.block_check import CheckedBlock, ReportedBlock
@@ -93,7 +93,7 @@ def _place_text(checked: CheckedBlock) -> str:
         return "stale: it is not on the node's active chain"
     if not block.sealed.height:
         return "the genesis block"
-    depth = _counted(block.confirmations, "confirmation")
+    depth = counted(block.confirmations, "confirmation")
     return f"{'final' if checked.is_final else 'not final yet'}, {depth}"
 
 
@@ -101,8 +101,4 @@ def _contents_text(block: ReportedBlock) -> str:
     if block.statements is None:
         return "unknown, because the node does not have the block's contents"
     images = sum(item.images for item in block.statements)
-    return f"{_counted(len(block.statements), 'statement')}, registering {_counted(images, 'image')}"
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+    return f"{counted(len(block.statements), 'statement')}, registering {counted(images, 'image')}"

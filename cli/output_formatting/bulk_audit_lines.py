@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ExitCode
 from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.base.display import counted
 from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.system.files.spreadsheet_cells import without_formula
 
 from .answer import first_word
 from .audit import audit_json, headline, reproduction_note, terminal_headline
-from .short_texts import images_text
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_audit import Audited
@@ -217,7 +217,7 @@ class RegenerationCounts:
         if self.tried:
             yield f"Regenerated on this machine: {self.tried:,}, of which {self.reproduced:,} matched."
         for why, count in self._not_tried.most_common(_REASONS_SHOWN_MAX):
-            yield f"Not proven for {images_text(count)}: {why.removesuffix('.')}."
+            yield f"Not proven for {counted(count, 'image')}: {why.removesuffix('.')}."
 
 
 def summary_line(content: dict[str, Any]) -> str:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns, facts, plain
+from facechain.consensus.base.display import counted
 from facechain.media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE, MEDOIDS_FILE
-
-from .short_texts import images_text
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -92,7 +91,7 @@ def comparison_result(comparison: ShareComparison, out: Path) -> tuple[dict[str,
         for row in largest
     )
     lines = [
-        f"SORTED: {images_text(count)} into the {len(rows):,} clusters of {earlier.folder}",
+        f"SORTED: {counted(count, 'image')} into the {len(rows):,} clusters of {earlier.folder}",
         *facts(summary),
         "",
         *([f"the {len(largest)} clusters that differ most"] if len(largest) < len(rows) else []),

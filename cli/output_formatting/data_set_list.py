@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns
 from facechain.cli.terminal_text import wrapped
-from facechain.consensus.base.display import date_text, short_batch_id, time_text
-from facechain.media.dataset.download_size import rounded_size
+from facechain.consensus.base.display import counted, date_text, short_batch_id, size_text, time_text
 
-from .short_texts import author_text, images_text
+from .short_texts import author_text
 
 if TYPE_CHECKING:
     from facechain.client.base.data_set_listing import ListedDataSet
@@ -48,7 +47,7 @@ def fetch_argument(entries: Iterable[ListedDataSet], *, with_links: bool) -> str
 def _images(entry: ListedDataSet) -> str:
     left = entry.images - entry.removed_images if entry.available_images is None else entry.available_images
     is_partial = left < entry.images and entry.result != "withdrawn"
-    return (f"{left:,} of " if is_partial else "") + images_text(entry.images)
+    return (f"{left:,} of " if is_partial else "") + counted(entry.images, "image")
 
 
 def _short_terms(terms: str | None) -> str:
@@ -89,7 +88,7 @@ def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
     size = (
         "download size unknown"
         if entry.download_bytes is None
-        else f"about {rounded_size(entry.download_bytes)}"
+        else f"about {size_text(entry.download_bytes)}"
     )
     yield "images", f"{entry.images:,} ({pixels}), {size}"
     yield "terms", entry.terms or "not stated"

@@ -10,7 +10,7 @@ from facechain.client.auditing.data_set.results import BatchAudit, LooseAudit
 from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.auditing.image.regenerator import NOT_SAMPLED
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.consensus.base.display import date_text
+from facechain.consensus.base.display import counted, date_text
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
@@ -20,7 +20,6 @@ from facechain.system.files.file_names import SYSTEM_FOLDER_NAMES, is_junk_file
 from .answer import ONLY_A_CLAIM, Row, offline_line
 from .audit import claims_seed
 from .bulk_audit_lines import printable_name
-from .short_texts import images_text
 
 if TYPE_CHECKING:
     from facechain.client.auditing.data_set.label_comparison import LabelCheck
@@ -61,7 +60,7 @@ def _has_only_routine_limits(found: BatchAudit | LooseAudit) -> bool:
 def _not_tried_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
     for why in sorted(found.not_tried):
         if why == NOT_SAMPLED.text:
-            yield f"Not proven: only a random sample of {images_text(found.tried)} was regenerated. Pass --regenerate to check them all."
+            yield f"Not proven: only a random sample of {counted(found.tried, 'image')} was regenerated. Pass --regenerate to check them all."
         else:
             yield f"Not proven: {why}."
 
@@ -73,7 +72,7 @@ def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
         names = [name for name, data in found.further_data.items() if data == what]
         yield f"Not proven: {names_text(names)} also {'contains' if len(names) == 1 else 'contain'} {what}."
     if found.reproduced > found.proven and not found.further_data:
-        yield f"Regenerated: the registered model reproduces {images_text(found.reproduced)} in this data set."
+        yield f"Regenerated: the registered model reproduces {counted(found.reproduced, 'image')} in this data set."
         yield "A match with this generator does not rule out a photograph, because a generator can memorise one."
     if found.card is not None and found.card.changed_terms is not None:
         yield f"Caution: {found.card.changed_terms}."
@@ -89,7 +88,7 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
     parts = [_few_names(_by_kind(files), "file")] if files else []
     if labels:
         named = len(labels) == 1 and not files
-        parts.append(f"the label {names_text(labels)}" if named else _counted(len(labels), "label"))
+        parts.append(f"the label {names_text(labels)}" if named else counted(len(labels), "label"))
     if parts:
         yield f"Not checked: {', and '.join(parts)}."
     tables = () if found.labels is None else found.labels.not_compared
@@ -114,10 +113,10 @@ def _by_kind(names: Sequence[str]) -> list[str]:
     for name in filter(_is_worth_naming, names):
         kinds.setdefault(posixpath.splitext(name)[1].lower(), []).append(name)
     large = {suffix: files for suffix, files in kinds.items() if suffix and len(files) > _NAMED_OF_A_KIND_MAX}
-    counted = sorted(large, key=lambda suffix: -len(large[suffix]))
+    largest = sorted(large, key=lambda suffix: -len(large[suffix]))
     grouped = {name for files in large.values() for name in files}
     others = (name for name in names if name not in grouped)
-    return [*(f"{len(large[suffix]):,} {suffix} files" for suffix in counted), *others]
+    return [*(f"{len(large[suffix]):,} {suffix} files" for suffix in largest), *others]
 
 
 def missing_list_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
@@ -153,12 +152,8 @@ def _few_names(names: Sequence[str], noun: str | None = None) -> str:
     while count < min(len(names), SHOWN_MAX) and len(", ".join(names[: count + 1])) <= _NAMES_CHARACTERS_MAX:
         count += 1
     rest = len(names) - count
-    more = f"{rest:,} more" if noun is None else _counted(rest, f"more {noun}")
+    more = f"{rest:,} more" if noun is None else counted(rest, f"more {noun}")
     return names_text(names[:count]) + (f" and {more}" if rest else "")
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def detail_lines(found: BatchAudit | LooseAudit, *, is_proven_in_part: bool) -> Iterator[str]:

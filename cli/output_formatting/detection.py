@@ -13,6 +13,7 @@ from facechain.consensus.audit.combine_registrations import Result, author_label
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.audit.revocation import Cause, Reason
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.media.verdict.combine_signals import WATERMARK_LIMITS
@@ -38,7 +39,7 @@ from .audit import (
 )
 from .bulk_audit_lines import UNREADABLE, counts_text, printable_name
 from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
-from .short_texts import images_text, remark_lines
+from .short_texts import remark_lines
 
 if TYPE_CHECKING:
     from facechain.client.detecting import Detected
@@ -204,7 +205,7 @@ class DetectedSet:
     def headline(self) -> str:
         """The number of images with each result, the most serious first."""
         counts = sorted(self._results.items(), key=lambda pair: self._rank(pair[0]))
-        return f"{images_text(self._results.total())}: {counts_text(dict(counts))}"
+        return f"{counted(self._results.total(), 'image')}: {counts_text(dict(counts))}"
 
     @property
     def exit_code(self) -> int:
@@ -239,9 +240,9 @@ class DetectedSet:
     def _scope_lines(self) -> Iterator[str]:
         """Say which images the rows describe, unless those are all."""
         if 0 < (count := self._registrations.images) < self._results.total():
-            yield f"The details below describe only the {images_text(count)} with a match in the registry."
+            yield f"The details below describe only the {counted(count, 'image')} with a match in the registry."
         if self._copies:
-            yield f"For {images_text(self._copies)}, the details below describe the matching registered image."
+            yield f"For {counted(self._copies, 'image')}, the details below describe the matching registered image."
 
 
 def _rows(tally: RegistrationTally, *, is_trusted: bool) -> list[Row]:

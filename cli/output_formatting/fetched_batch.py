@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import plain
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.system.command_lines import join_words
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 def fetch_answer(fetched: FetchedBatch, check: Sequence[str], *, is_offline: bool, is_sample: bool) -> Answer:
     """Return the answer about a fetched batch. `check` has the words of the command that checks its folder."""
     count = fetched.attachments
-    attached = f", with {count:,} attachment{'' if count == 1 else 's'}" if count else ""
+    attached = f", with {counted(count, 'attachment')}" if count else ""
     rows = registration_rows(fetched.registrations)
     if fetched.model_file is not None:
         rows.append(("model file", f"{fetched.path / fetched.model_file}, with the registered hash"))

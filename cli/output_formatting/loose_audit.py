@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ExitCode
 from facechain.consensus.audit.model_terms import batch_terms
+from facechain.consensus.base.display import counted
 from facechain.media.dataset.layout import FETCHED_FILES
 from facechain.media.dataset.title import title_of
 
@@ -33,7 +34,6 @@ from .data_set_statements import (
 )
 from .model_rows import set_model_rows
 from .registration_rows import claims_text, privacy_cautions, registration_rows, unconfirmed_network
-from .short_texts import images_text
 
 if TYPE_CHECKING:
     from facechain.client.auditing.data_set.results import BatchShare, LooseAudit
@@ -152,7 +152,7 @@ def _cautions(found: LooseAudit, images: ImageFindings, *, is_offline: bool) -> 
     elif images.may_be_withdrawn:
         yield _MAY_BE_WITHDRAWN
     if 0 < (count := found.registrations.images) < found.images:
-        yield f"The details below describe only the {images_text(count)} with a registration."
+        yield f"The details below describe only the {counted(count, 'image')} with a registration."
 
 
 def _detail_rows(found: LooseAudit) -> Iterator[Row]:
@@ -178,7 +178,7 @@ def _result(found: LooseAudit) -> str:
 def _headline(found: LooseAudit) -> str:
     """Return the one-line summary. It is also the JSON `headline`, so its released wording must not change."""
     faults = [
-        f"{images_text(len(names))} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
+        f"{counted(len(names), 'image')} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
         for result, names in found.failures.items()
         if result not in {"relabelled", "unproven"}
     ]
@@ -189,15 +189,15 @@ def _headline(found: LooseAudit) -> str:
     if found.is_list_removed:
         faults.append(LIST_REMOVED)
     if unchecked := found.failures.get("unproven"):
-        faults.append(f"{images_text(len(unchecked))} could not be checked")
+        faults.append(f"{counted(len(unchecked), 'image')} could not be checked")
     if faults:
         return f"in {found.path}, {'; '.join(faults)} ({found.images:,} audited)"
     claims = claims_text(found.registrations)
-    return f"{images_text(found.images)} in {found.path}, registered{' as ' if claims else ''}{claims}"
+    return f"{counted(found.images, 'image')} in {found.path}, registered{' as ' if claims else ''}{claims}"
 
 
 def _completeness(share: BatchShare) -> str:
     batch = share.batch
     if len(batch.parts) < batch.provenance.header.part_count:
-        return f"Incomplete: {images_text(share.present)} from one of the batch's {batch.provenance.header.part_count} parts."
+        return f"Incomplete: {counted(share.present, 'image')} from one of the batch's {batch.provenance.header.part_count} parts."
     return completeness(present=share.present, registered=len(batch), excused=share.excused, is_signed=False)

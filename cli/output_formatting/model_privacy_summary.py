@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from facechain.consensus.base.display import counted
 from facechain.media.dataset.model_privacy import report_summary
 
 if TYPE_CHECKING:
@@ -19,5 +20,5 @@ def privacy_line(stage: Stage) -> str:
     """Summarise a model's published privacy report in one line."""
     parts, more = report_summary(stage)
     if more:
-        parts.append(f"--json shows {more} more {'detail' if more == 1 else 'details'}")
+        parts.append(f"--json shows {counted(more, 'more detail')}")
     return "; ".join(parts)

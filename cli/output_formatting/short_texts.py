@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from facechain.client.base.versions import NewerVersion
+from facechain.consensus.base.display import counted
 from facechain.media.files.image_finder import SHOWN_MAX
 
 
@@ -12,15 +13,10 @@ def author_text(key: bytes, name: str | None) -> str:
     return f"{name} (key {key.hex()})" if name else f"key {key.hex()}"
 
 
-def images_text(count: int) -> str:
-    """Return a number of images in words, such as "1 image"."""
-    return f"{count:,} image{'' if count == 1 else 's'}"
-
-
 def remark_lines(remarks: Counter[str]) -> Iterator[str]:
     """Yield the most frequent remarks on the images of a set, each with the number of images that it is about."""
     for text, count in sorted(remarks.items(), key=lambda remark: (-remark[1], remark[0]))[:SHOWN_MAX]:
-        yield f"For {images_text(count)}: {text.removesuffix('.')}."
+        yield f"For {counted(count, 'image')}: {text.removesuffix('.')}."
     if len(remarks) > SHOWN_MAX:
         yield f"There are {len(remarks) - SHOWN_MAX:,} more remarks on individual images; --json shows them."
 

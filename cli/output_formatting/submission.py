@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Final
 from facechain.cli.common.output import columns, facts, plain
 from facechain.client.base.links import is_local_link
 from facechain.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
+from facechain.consensus.base.display import counted
 from facechain.system.command_lines import quote_url
 
-from .short_texts import author_text, images_text
+from .short_texts import author_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -50,7 +51,7 @@ def brief_receipt_lines(
     has_files = not receipt.upload.failed and (receipt.upload.sent or receipt.can_regenerate)
     has_files = has_files and not receipt.upload.lacks_attachments
     word = "PUBLISHED" if is_public and has_files and not _is_empty(receipt) else "REGISTERED"
-    first = f"{word if receipt.confirmations else 'SUBMITTED'}: {images_text(receipt.images)}"
+    first = f"{word if receipt.confirmations else 'SUBMITTED'}: {counted(receipt.images, 'image')}"
     first += "" if folder is None else f" from the folder {folder}"
     first += "" if receipt.confirmations else ", waiting for a block"
     first += " (submitted before)" if receipt.is_resubmission else ""
@@ -114,12 +115,15 @@ def plan_lines(
     if verbose:
         rows += _plan_details(plan)
     word = "PUBLISH" if is_public and request.upload else "REGISTER"
-    return [f"WOULD {word}: {images_text(plan.images)}", *facts([*rows, *listed])]
+    return [f"WOULD {word}: {counted(plan.images, 'image')}", *facts([*rows, *listed])]
 
 
 def _plan_details(plan: BatchPlan) -> Iterator[tuple[str, object]]:
     sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
-    yield "sizes", ", ".join(f"{width} x {height} ({images_text(count)})" for count, width, height in sizes)
+    yield (
+        "sizes",
+        ", ".join(f"{width} x {height} ({counted(count, 'image')})" for count, width, height in sizes),
+    )
     yield "stages", plain(plan.stages)
     yield "parts", f"{len(plan.parts)} ({plan.payload_bytes:,} bytes)"
     yield "network", plan.network_id.hex()
@@ -184,7 +188,7 @@ def _version_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
             yield (
                 "left out",
                 (
-                    f"{count:,} of {images_text(receipt.images)} {'is' if count == 1 else 'are'} already "
+                    f"{count:,} of {counted(receipt.images, 'image')} {'is' if count == 1 else 'are'} already "
                     f"{name}, and registering an image again does not restore it"
                 ),
             )

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import facts
 from facechain.consensus.audit.privacy_claims import NOT_COVERED
-
-from .short_texts import images_text
+from facechain.consensus.base.display import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -20,9 +19,9 @@ def training_lines(run: TrainingRun, result: RunResult, distances: Mapping[str, 
 
     `distances` has the figures of `--evaluate`, if it was given.
     """
-    headline = f"TRAINED: {run.config.preset}, on {images_text(result.images_seen)}"
+    headline = f"TRAINED: {run.config.preset}, on {counted(result.images_seen, 'image')}"
     if not result.finished:
-        planned = images_text(run.trainer.last_step * run.config.batch)
+        planned = counted(run.trainer.last_step * run.config.batch, "image")
         headline = f"STOPPED: {run.config.preset}, after {result.images_seen:,} of {planned}"
     processes = f", {run.group.size} processes" if run.group.size > 1 else ""
     rows = [

@@ -11,7 +11,7 @@ from facechain.cli.common.options import bundle_options, examples, json_option, 
 from facechain.cli.common.output import emit_report, facts
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.short_texts import images_text
+from facechain.consensus.base.display import counted
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 _NOT_REGISTERED: Final = (
@@ -105,5 +105,5 @@ def generate(
         "images_per_second": round(written.images_per_second, 1),
     }
     rows = [(name, value) for name, value in result.items() if name in {"seed", "terms", "credit"} and value]
-    lines = [f"GENERATED: {images_text(count)} in {out}", _NOT_REGISTERED, *facts(rows)]
+    lines = [f"GENERATED: {counted(count, 'image')} in {out}", _NOT_REGISTERED, *facts(rows)]
     emit_report(result | details, as_json=as_json, lines=lines)

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import emit, facts, plain, say, say_detail, say_warning
-from facechain.cli.output_formatting.short_texts import images_text
 from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
+from facechain.consensus.base.display import counted
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import CLUSTERING_FOLDER, MEDOIDS_FILE
 from facechain.media.dataset.published_model import RISKS
@@ -121,7 +121,7 @@ def print_batch(
 
 def _clusters_text(folder: Path, sizes: Sequence[int]) -> str:
     smallest, largest = min(sizes), max(sizes)
-    span = images_text(largest) if smallest == largest else f"{smallest:,} to {largest:,} images"
+    span = counted(largest, "image") if smallest == largest else f"{smallest:,} to {largest:,} images"
     return f"{len(sizes):,}, of {span} ({folder / CLUSTERING_FOLDER / MEDOIDS_FILE})"
 
 
@@ -161,4 +161,7 @@ def _brief_lines(
         return brief_receipt_lines(receipt, folder=batch.path, rows=rows)
     if batch.seed is not None and _seed_file(producer, batch) is None:
         rows.append(("seed", batch.seed.hex()))
-    return [f"PRODUCED: {images_text(batch.count)} in the folder {batch.path}, not submitted", *facts(rows)]
+    return [
+        f"PRODUCED: {counted(batch.count, 'image')} in the folder {batch.path}, not submitted",
+        *facts(rows),
+    ]

@@ -17,6 +17,7 @@ from facechain.cli.common.options import LongNameOption, examples, file_option, 
 from facechain.cli.common.output import columns, emit, say, say_warning
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Step
 from facechain.node.settings.data_dir import default_data_dir
 from facechain.node.settings.value_types import Endpoint
@@ -421,8 +422,7 @@ def _take_down(network: TrialNetwork) -> None:
 
 
 def _nodes(network: TrialNetwork) -> str:
-    count = len(network.nodes)
-    return f"{count} node{'s' * (count > 1)}"
+    return counted(len(network.nodes), "node")
 
 
 def _take_down_if_owned(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.display import counted
+
 if TYPE_CHECKING:
     from rich.console import RenderableType
     from rich.table import Table
@@ -66,7 +68,7 @@ def summary(branches: Sequence[Branch]) -> str:
     parts = ["all nodes agree" if len(branches) == 1 and not behind else f"{len(branches) - 1} forks"]
     parts[0] = {"0 forks": "no fork", "1 forks": "1 fork"}.get(parts[0], parts[0])
     if behind:
-        nodes = "1 node" if len(behind) == 1 else f"{len(behind)} nodes"
+        nodes = counted(len(behind), "node")
         parts.append(f"{nodes} behind by at most {max(behind)}")
     return ", ".join(parts)
 
@@ -115,7 +117,7 @@ def status_tables_for_terminal(
     shown = _fitting(views, branch_names(branches), room)
     parts = [summary(branches), f"{MINER_MARK} mines blocks"]
     if equivocators := max((view.equivocators for view in views), default=0):
-        parts.insert(1, f"{equivocators} key{'s' * (equivocators > 1)} double-signed")
+        parts.insert(1, f"{counted(equivocators, 'key')} double-signed")
     if hidden := len(views) - len(shown):
         parts.insert(0, f"and {hidden} more nodes")
     words = [_line("; ".join(parts), "dim")]

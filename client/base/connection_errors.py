@@ -10,6 +10,7 @@ import re
 import ssl
 from typing import Final
 
+from facechain.consensus.base.display import size_text
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, StepKind, kind_of
 from facechain.node.wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
@@ -70,7 +71,7 @@ def unreachable(api: str, error: Exception, *, was_reached: bool) -> Unreachable
     elif isinstance(error, Stalled):
         message = (
             f"the connection to the node at {api} timed out: the transfer stalled or was slower than "
-            f"{LOWEST_BYTES_PER_SECOND // 1024} KiB per second"
+            f"{size_text(LOWEST_BYTES_PER_SECOND)} per second"
         )
         advice = CHECK_THE_LINE
     elif was_reached and not _is_refused(error):

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ClientError
+from facechain.consensus.base.display import counted
 from facechain.system.role_advice import cautious_grant_advice
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
@@ -156,7 +157,7 @@ class Witness:
         short, votes = mine.hash.hex()[:HASH_DIGITS], len(checkpoint_status.approvals(mine.height))
         return self._report(
             "vouched",
-            f"for block {mine.height} {short}, which has {votes} vote{'s' * (votes != 1)} and needs {checkpoint_status.quorum}; {plan}",
+            f"for block {mine.height} {short}, which has {counted(votes, 'vote')} and needs {checkpoint_status.quorum}; {plan}",
             height=mine.height,
             hash=mine.hash.hex(),
         )

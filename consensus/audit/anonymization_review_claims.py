@@ -19,6 +19,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.hashing import HASH_BYTES
 
 from .declared_image_kind import has_covered_faces
@@ -120,11 +121,13 @@ class ReviewRecord:
         checked, faces_kept = map(int, totals)
         kind = f"with {'covered' if has_covered_faces(self._details.items()) else 'replaced'} faces"
         if photographs is None or checked > photographs:
-            state = f"{_photographs(checked)} {kind} {_were(checked)} checked"
+            state = f"{counted(checked, 'photograph')} {kind} {_were(checked)} checked"
         elif unchecked := photographs - checked:
-            state = f"{unchecked:,} of {_photographs(photographs)} {kind} {_were(unchecked)} not checked"
+            state = (
+                f"{unchecked:,} of {counted(photographs, 'photograph')} {kind} {_were(unchecked)} not checked"
+            )
         else:
-            state = f"{checked:,} of {_photographs(photographs)} {kind} {_were(checked)} checked"
+            state = f"{checked:,} of {counted(photographs, 'photograph')} {kind} {_were(checked)} checked"
         return f"{state} by a person; {_real_faces(faces_kept)} kept on purpose"
 
 
@@ -169,21 +172,17 @@ def describe_reviews(reviews: Mapping[DeclaredReview | None, int], *, is_one_ima
     )
     (count, worst), *others = (state for state in states if state[0])
     clauses = [
-        f"{count:,} of {_photographs(total)} {worst}",
+        f"{count:,} of {counted(total, 'photograph')} {worst}",
         *(f"{count:,} {text}" for count, text in others),
     ]
     if showing := sum(count for review, count in recorded if review.faces_kept):
         faces = _real_faces(sum(review.faces_kept * count for review, count in recorded))
         clauses.append(
-            f"{'at least ' if unrecorded else ''}{faces} kept on purpose, in {_photographs(showing)}"
+            f"{'at least ' if unrecorded else ''}{faces} kept on purpose, in {counted(showing, 'photograph')}"
         )
     elif not unrecorded:
         clauses.append("no real face kept on purpose")
     return "; ".join(clauses)
-
-
-def _photographs(count: int) -> str:
-    return f"{count:,} photograph{'' if count == 1 else 's'}"
 
 
 def _real_faces(count: int) -> str:

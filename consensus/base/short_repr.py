@@ -11,6 +11,7 @@ from dataclasses import is_dataclass
 from enum import Enum
 from typing import Final, TypeVar
 
+from .display import counted
 from .exit_codes import truncate
 
 TEXT_CHARACTERS_MAX: Final = 80
@@ -52,5 +53,5 @@ def _summary(value: object) -> str:
     if isinstance(value, int | float) or is_dataclass(value):
         return repr(value)
     if isinstance(value, Sized) and not isinstance(value, str):
-        return f"[{len(value):,} {'item' if len(value) == 1 else 'items'}]"
+        return f"[{counted(len(value), 'item')}]"
     return truncate(repr(truncate(str(value), TEXT_CHARACTERS_MAX)), 2 * TEXT_CHARACTERS_MAX)

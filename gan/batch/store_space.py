@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.display import size_text
 from facechain.system.resources import free_bytes, free_inodes
 
 from .imagestore import OTHER_STORE, ImageStore
@@ -31,7 +32,7 @@ def space_warning(store: ImageStore, out: Path, *, count: int, width: int, heigh
     files = count * (2 if is_same_disk else 1)
     needed_bytes = files * -(-round(width * height * 3 * PNG_SHARE) // BLOCK_BYTES) * BLOCK_BYTES
     if spare_bytes is not None and needed_bytes > spare_bytes:
-        lack = f"about {needed_bytes / 1e6:,.1f} MB, and only {spare_bytes / 1e6:,.1f} MB are free"
+        lack = f"about {size_text(needed_bytes)}, and only {size_text(spare_bytes)} are free"
     elif spare_files is not None and files > spare_files:
         lack = f"{files:,} files, and its disk has room for only {spare_files:,}"
     else:

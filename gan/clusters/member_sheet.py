@@ -10,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
+from facechain.consensus.base.display import counted
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.faces.contact_sheets import BACKGROUND, INK
 from facechain.gan.plots import DPI, WIDTH_INCHES, largest_clusters
@@ -51,7 +52,7 @@ def member_sheet(
     large, text_pixels = 2 * small + GAP, max(20, width // 18)
     height, top = large + text_pixels + MARGIN + 4, TITLE_PIXELS + 2 * MARGIN
     sheet = Image.new("RGB", (SHEET_PIXELS, top + -(-len(faces) // columns) * height), BACKGROUND)
-    captions = {n: f"cluster {n}: {sizes[n]:,} face{'' if sizes[n] == 1 else 's'}" for n in faces}
+    captions = {n: f"cluster {n}: {counted(sizes[n], 'face')}" for n in faces}
     longest = ImageFont.load_default(size=text_pixels).getlength(max(captions.values(), key=len))
     draw, font = ImageDraw.Draw(sheet), ImageFont.load_default(size=text_pixels * min(1, 2 * large / longest))
     which = (

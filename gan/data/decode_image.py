@@ -18,6 +18,7 @@ from PIL import Image, ImageChops
 from PIL.JpegImagePlugin import get_sampling
 from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELENGTH, TILEWIDTH, TiffImageFile
 
+from facechain.consensus.base.display import size_text
 from facechain.gan.errors import DatasetError
 from facechain.media.pixels.open_image import (
     GREY_16,
@@ -203,7 +204,7 @@ def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
     if needed > MAX_DECODER_BYTES:
         raise DatasetError(
             f"{name} is too large: decoding its {image.width}x{image.height} pixels would take "
-            f"{needed >> 20} MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
+            f"{size_text(needed)}, and the limit is {size_text(MAX_DECODER_BYTES)}",
             advice="save it at a smaller size, or as a non-progressive JPEG",
         )
 

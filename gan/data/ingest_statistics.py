@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Final
 
+from facechain.consensus.base.display import counted
+
 COPY: Final = "copies of other pictures"
 SYSTEM: Final = "hidden or system files"
 LINKED: Final = "links to folders"
@@ -85,7 +87,7 @@ class IngestStatistics:
         """Return a summary and any warnings, as lines to show to the user."""
         line = f"found {self.found:,}: {self.pictures:,} images used"
         if self.tables:
-            line += f", {self.tables:,} table{'s' if self.tables > 1 else ''} read"
+            line += f", {counted(self.tables, 'table')} read"
         if self.left_out:
             line += f"; left out: {self.reasons()}"
         packed = sorted(ending for ending in PACKED if self.left_out[f"{ending} files"])

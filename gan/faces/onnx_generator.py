@@ -21,6 +21,7 @@ from numpy.typing import NDArray
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.consensus.base.display import size_text
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step, joined
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
@@ -167,7 +168,7 @@ def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator
     """
     try:
         if path.stat().st_size > MAX_ONNX_BYTES:
-            raise CheckpointError(f"{path} is too large; the limit is {MAX_ONNX_BYTES >> 20} MiB")
+            raise CheckpointError(f"{path} is too large; the limit is {size_text(MAX_ONNX_BYTES)}")
         content = path.read_bytes()
         check_onnx(content)
         network = OnnxNetwork(content, threads=1)

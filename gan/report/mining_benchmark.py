@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from facechain.consensus.base.display import counted, duration_text
+
 PAPER_IMAGES: Final = 202_599
 PAPER_SECONDS: Final = 74 * 60
 PAPER_ZERO_DIGITS: Final = 4
@@ -72,11 +74,11 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
     ]
     if statements:
         where = f", included in {_heights(heights)}" if heights else ", not on a chain yet"
-        lines.append(("this run's batch", f"{statements} statement{'s' * (statements != 1)}{where}"))
+        lines.append(("this run's batch", f"{counted(statements, 'statement')}{where}"))
     lines += [
         (
             "202,599 images, one block each (as in the paper)",
-            f"{paper_hashes:.3g} hashes, which would take {_duration(paper_hashes / rate)} at the rate above",
+            f"{paper_hashes:.3g} hashes, which would take {duration_text(paper_hashes / rate)} at the rate above",
         ),
         (
             "202,599 images in one batch (as in facechain)",
@@ -95,8 +97,3 @@ def _heights(heights: Sequence[int]) -> str:
     if len(known) == 1:
         return f"block {known[0]}"
     return f"{len(known)} blocks, {known[0]} to {known[-1]}"
-
-
-def _duration(seconds: float) -> str:
-    minutes = round(seconds / 60)
-    return f"{minutes // 60} h {minutes % 60:02d} min"

@@ -14,6 +14,7 @@ from itertools import compress
 from typing import Final
 from urllib.parse import quote
 
+from facechain.consensus.base.display import counted
 from facechain.media.anonymization.review.folder_check import FolderCheck
 from facechain.media.faces.cover_reasons import explain_fills
 
@@ -108,7 +109,7 @@ def sheet_page(introduction: str, sections: Mapping[str, Sequence[bytes]]) -> by
     parts = [f"{_HEAD}{introduction}".encode(errors="replace")]
     for title, figures in sections.items():
         if figures:
-            count = f"{len(figures):,} image{'s' * (len(figures) > 1)}"
+            count = counted(len(figures), "image")
             parts += [f"<h2>{title} ({count})</h2>\n<section>\n".encode(), *figures, b"</section>\n"]
     return b"".join(parts)
 
@@ -141,10 +142,10 @@ def _remarks(entry: ResultEntry) -> Iterator[str]:
     yield from explain_fills(reason for _, reason in entry.fills)
     yield from (f"<b>Warning: {escape(warning)}</b>" for warning in entry.all_warnings)
     if entry.kept:
-        yield f"<b>{len(entry.kept):,} real face{'' if len(entry.kept) == 1 else 's'} kept</b>"
+        yield f"<b>{counted(len(entry.kept), 'real face')} kept</b>"
     if entry.dropped:
         cause = "dropped or missed" if entry.undecided else "dropped"
-        yield f"<b>{len(entry.dropped):,} detection{'' if len(entry.dropped) == 1 else 's'} {cause}</b>"
+        yield f"<b>{counted(len(entry.dropped), 'detection')} {cause}</b>"
     if entry.is_checked:
         yield "checked by a person"
 

@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final
 
+from facechain.consensus.base.display import counted
+
 
 class FillReason(StrEnum):
     """Why a face was covered. The values appear in JSON output and in `anonymization.json`."""
@@ -49,4 +51,4 @@ def explain_fills(reasons: Iterable[str | None]) -> list[str]:
     `reasons` has one code for each face. Faces with the same reason share a phrase.
     """
     counts = Counter(map(explain_fill, reasons))
-    return [f"{count:,} face{'' if count == 1 else 's'} covered ({why})" for why, count in counts.items()]
+    return [f"{counted(count, 'face')} covered ({why})" for why, count in counts.items()]

@@ -8,6 +8,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
+from facechain.consensus.base.display import counted
+
 FALSE_MATCHES_PER_PAIR: Final = 66 / 2_499_950_000
 """The probability that the perceptual hashes of two unrelated images match.
 
@@ -35,6 +37,6 @@ def describe_false_match_chance(images: int, size: tuple[int, int] | None = None
     chance = false_match_chance(max(1, images))
     often = f"{chance:.0%} of" if chance >= 0.1 else f"1 in {float(f'{1 / chance:.2g}'):,.0f}"
     return (
-        f"Among {images:,} registered {'image' if images == 1 else 'images'}, the perceptual hash alone matches an "
+        f"Among {counted(images, 'registered image')}, the perceptual hash alone matches an "
         f"unrelated face in about {often} queries, and images that share a layout far more often."
     )

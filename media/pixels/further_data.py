@@ -12,6 +12,7 @@ import zlib
 from collections.abc import Mapping
 from typing import Final
 
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.formats.chunks import png_chunks, webp_chunk, webp_chunks, webp_file
 from facechain.media.formats.identification import BMP, PNG, TIFF, WEBP, format_of
@@ -186,4 +187,4 @@ def _directory_bytes(directory: Directory) -> int:
 
 
 def _after_end(count: int) -> str:
-    return f"{count:,} byte{'' if count == 1 else 's'} after the image's end"
+    return f"{counted(count, 'byte')} after the image's end"

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.combine_registrations import Result, author_label, objections, result_of
 from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.display import counted
 from facechain.media.marks.generator_model import model_label, name_in, version_in
 from facechain.media.matching.comparison import ComparisonOutcome
 
@@ -367,9 +368,7 @@ def _doubt(lookup: Lookup, match: Candidate) -> str:
         doubt = ", but it differs in places and may be another image"
     else:
         count = len(match.comparison.regions)
-        doubt = (
-            f", but it differs in {count} {'region' if count == 1 else 'regions'} and may be another image"
-        )
+        doubt = f", but it differs in {counted(count, 'region')} and may be another image"
     return doubt if lookup.visual.is_complete else f"{doubt}, and not all registered images were searched"
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from facechain.consensus.audit.model_terms import DECLARED_ORIGIN, combined_terms
+from facechain.consensus.base.display import counted
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import BatchHeader
@@ -87,9 +88,8 @@ def card_view(
     elif _lacks_description(snapshot, context, parts, header, has_labels=published is not None):
         refusal = Refusal.LACKS_FILES
     refusal = Refusal.HIDDEN if is_hidden else refusal
-    counted = f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
     about = card.DataCard(
-        title=counted if data["is_whole"] else "Images",
+        title=counted(data["images"], "image") if data["is_whole"] else "Images",
         images_hash=link.batch,
         model=stages.get(header.model) if len(data["facts"]["models"]) == 1 else None,
         terms=combined_terms(dict(data["facts"]["terms"])),

@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.consensus.audit.anonymization_review_claims import describe_review
 from facechain.consensus.audit.model_terms import image_terms, model_terms
 from facechain.consensus.audit.privacy_claims import compared_with
-from facechain.consensus.base.display import time_text
-from facechain.media.dataset.download_size import rounded_size
+from facechain.consensus.base.display import counted, duration_text, size_text, time_text
 from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
 from facechain.media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from facechain.node.api.base.hidden_text import HIDDEN_NAME
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
 
 FOLDER: Final = Path(__file__).parent
 MEDIA_TYPES: Final = MappingProxyType({".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"})
+THIN_SPACE: Final = "\u202f"
 MILLISECONDS: Final = 1000
 YEAR_9999_MS: Final = 253_402_300_799_000
 
@@ -99,26 +99,12 @@ def iso(time_ms: int) -> str:
 
 def count(number: float) -> str:
     """Format a number with thin spaces between thousands."""
-    return f"{number:,}".replace(",", "\u202f")
-
-
-def size(number: int) -> str:
-    """Format a byte count in the largest unit that fits, such as `1.5 MiB`."""
-    value = float(number)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if value < 1024 or unit == "GiB":
-            return f"{number} B" if unit == "B" else f"{value:.1f} {unit}"
-        value /= 1024
-    return f"{number} B"
+    return f"{number:,}".replace(",", THIN_SPACE)
 
 
 def ago(time_ms: int, now_ms: int) -> str:
-    """Format the time elapsed since `time_ms` in a single unit, such as `3 min ago`."""
-    seconds = max(now_ms - time_ms, 0) // MILLISECONDS
-    for length, unit in ((86_400, "d"), (3_600, "h"), (60, "min")):
-        if seconds >= length:
-            return f"{seconds // length} {unit} ago"
-    return f"{seconds} s ago"
+    """Format the time elapsed since `time_ms`, such as `3 minutes ago`."""
+    return f"{duration_text(max(now_ms - time_ms, 0) // MILLISECONDS)} ago"
 
 
 @cache
@@ -134,7 +120,7 @@ def environment() -> Environment:
         lstrip_blocks=True,
     )
     made.filters.update(
-        short=short, when=when, iso=iso, count=count, size=size, ago=ago, terms_of_use=terms_of_use
+        short=short, when=when, iso=iso, count=count, size=size_text, ago=ago, terms_of_use=terms_of_use
     )
     made.tests.update(
         replaced_faces=claims_replaced_faces,
@@ -146,7 +132,8 @@ def environment() -> Environment:
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review
     )
-    made.filters.update(rounded_size=rounded_size, filter_reference=filter_reference)
+    made.filters.update(filter_reference=filter_reference)
+    made.globals.update(counted=lambda number, noun: counted(number, noun).replace(",", THIN_SPACE))
     made.globals.update(static_version=static_version(), terms=TERMS, batch_terms=batch_terms)
     return made
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from facechain.consensus.base.display import counted
+
 from .doctor_findings import DoctorFinding, good, problem, warning
 
 
@@ -26,7 +28,7 @@ def examine_bucket(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield problem("bucket reads", "the bucket refuses reads, so images cannot be served", advice)
     elif count := bucket["unreadable_files"]:
         advice = "restore objects that are archived, and check the permissions of the others; node.log has the error"
-        yield warning("bucket reads", f"{_files(count)} in the bucket cannot be read", advice)
+        yield warning("bucket reads", f"{counted(count, 'file')} in the bucket cannot be read", advice)
     yield from _deletions(bucket, is_available=is_available)
     yield from _versions(bucket)
 
@@ -43,15 +45,15 @@ def _deletions(bucket: Mapping[str, Any], *, is_available: bool) -> Iterator[Doc
     if failed := bucket["deletions_failed"]:
         yield problem(
             "erasures",
-            f"the bucket has failed or refused to delete {_files(failed, 'erased ')}",
+            f"the bucket has failed or refused to delete {counted(failed, 'erased file')}",
             "allow the node to delete objects (s3:DeleteObject), and lift any lock on them; node.log has the error, "
             "and the node keeps trying",
         )
     elif pending and not is_available:
-        found = f"the bucket still has {_files(pending, 'erased ')}"
+        found = f"the bucket still has {counted(pending, 'erased file')}"
         yield warning("erasures", found, "make the bucket available, and the node will delete them")
     elif pending:
-        yield good("erasures", f"the node is deleting {_files(pending, 'erased ')} from the bucket")
+        yield good("erasures", f"the node is deleting {counted(pending, 'erased file')} from the bucket")
 
 
 def _versions(bucket: Mapping[str, Any]) -> Iterator[DoctorFinding]:
@@ -65,7 +67,3 @@ def _versions(bucket: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     elif bucket["keeps_versions"]:
         found = "the bucket keeps old versions, so erased files remain until a lifecycle rule expires them"
         yield good("old versions", found)
-
-
-def _files(count: int, kind: str = "") -> str:
-    return f"{count:,} {kind}{'file' if count == 1 else 'files'}"

@@ -14,6 +14,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.consensus.base.display import counted, size_text
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Command, Plan, Step
@@ -152,7 +153,7 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]
 def describe_checkpoint(height: int, checkpoint_height: int) -> str:
     """Say how far the newest checkpoint is below the tip, which is at `height`."""
     blocks = height - checkpoint_height
-    return f"block {checkpoint_height}, {blocks} {'block' if blocks == 1 else 'blocks'} below the tip"
+    return f"block {checkpoint_height}, {counted(blocks, 'block')} below the tip"
 
 
 def examine_peers(
@@ -206,7 +207,7 @@ def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 
     `uploads` is the section of that name in a running node's status.
     """
-    found = f"{uploads['bytes'] / 2**20:,.1f} of {uploads['capacity_bytes'] / 2**20:,.1f} MiB used"
+    found = f"{size_text(uploads['bytes'])} of {size_text(uploads['capacity_bytes'])} used"
     if not uploads["nearly_full"]:
         yield good("uploads", found)
     elif uploads["capacity_bytes"] < uploads["quota_bytes"]:
@@ -262,12 +263,12 @@ def _disk(config: NodeConfig) -> DoctorFinding:
     free = shutil.disk_usage(_nearest_existing(config.data_dir)).free
     file = config.layout.store / DATA_NAME
     needed = FREE_DISK_BYTES_MIN + (file.stat().st_size if file.exists() else 0)
-    found = f"{free / 2**30:.1f} GiB free"
+    found = f"{size_text(free)} free"
     if free < needed:
         return warning(
             "disk",
             found,
-            f"free up disk space; {needed / 2**30:.1f} GiB leaves enough room for growth and an upgrade",
+            f"free up disk space; {size_text(needed)} leaves enough room for growth and an upgrade",
         )
     return good("disk", found)
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from facechain.consensus.base.display import counted
 from facechain.node.settings.value_types import Endpoint
 
 from .doctor_findings import DoctorFinding, good, warning
@@ -24,7 +25,7 @@ def examine_named_peers(named: Sequence[Mapping[str, Any]]) -> Iterator[DoctorFi
             yield good("peer", f"{peer['peer']} leads to this node itself, or to one with a copy of its key")
             continue
         count = peer["failures"]
-        found = f"{peer['peer']}: {count} connection attempt{'' if count == 1 else 's'} failed"
+        found = f"{peer['peer']}: {counted(count, 'connection attempt')} failed"
         if error := peer.get("last_error"):
             found = (
                 f"{found}; last error: {error['reason']}" if count else f"{peer['peer']}: {error['reason']}"

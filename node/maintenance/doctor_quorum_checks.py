@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.node.repair_advice import command_in
 from facechain.node.settings.config import NodeConfig
@@ -148,8 +149,7 @@ def examine_decisions(
     def waiting(what: str, item: Mapping[str, Any], first: str) -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])
         found = (
-            f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} "
-            f"block{'' if blocks == 1 else 's'}"
+            f"{what}: {len(administrators - missing)} of {quorum} approvals after {counted(blocks, 'block')}"
         )
         if blocks <= WAITING_BLOCKS:
             return good("proposal", found)

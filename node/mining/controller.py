@@ -19,6 +19,7 @@ from collections.abc import Awaitable, Collection, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, cast
 
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
@@ -394,11 +395,10 @@ class MinerController:
         self.blocks_mined += len(blocks)
         for block in blocks:
             log.info(
-                "mined block %d %s with %d %s",
+                "mined block %d %s with %s",
                 block.header.height,
                 block.hash.hex(),
-                len(block.body.statements),
-                "statement" if len(block.body.statements) == 1 else "statements",
+                counted(len(block.body.statements), "statement"),
             )
 
 

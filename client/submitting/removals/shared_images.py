@@ -17,6 +17,7 @@ from facechain.client.base.loggers import client_logger
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
 from facechain.client.submitting.batch_parts import registered_records
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.dataset.title import safe_title
 from facechain.media.files.image_finder import join_names
@@ -174,7 +175,7 @@ def _sentences(losses: Sequence[Fields]) -> list[str]:
         batch, title = loss.hash("id").hex(), safe_title(loss.optional_text("title") or "")
         counts[batch if title is None else f'{batch} ("{title}")'] += loss.number("images")
     sentences = [
-        f"batch {name} would lose {count:,} image{'' if count == 1 else 's'}"
+        f"batch {name} would lose {counted(count, 'image')}"
         for name, count in counts.most_common(BATCHES_NAMED_MAX)
     ]
     if len(counts) > BATCHES_NAMED_MAX:

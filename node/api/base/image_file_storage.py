@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.display import size_text
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.formats.identification import format_of
@@ -81,13 +82,13 @@ class UploadSpace:
         return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
 
     def __str__(self) -> str:
-        used, capacity = self.used_bytes / 2**20, self.capacity_bytes / 2**20
+        used, capacity = self.used_bytes, self.capacity_bytes
         if self.is_limited_by_disk:
             return (
-                f"the disk has {capacity - used:,.1f} MiB left for uploads, after {OBJECT_FREE_DISK_BYTES >> 20} MiB "
+                f"the disk has {size_text(capacity - used)} left for uploads, after {size_text(OBJECT_FREE_DISK_BYTES)} "
                 "reserved for the chain; the node's operator can free disk space or set image_store"
             )
-        return f"uploads use {used:,.1f} of {capacity:,.1f} MiB; the node's operator can raise uploaded_images_mib"
+        return f"uploads use {size_text(used)} of {size_text(capacity)}; the node's operator can raise uploaded_images_mib"
 
 
 class ImageFileStore:

@@ -9,6 +9,7 @@ from typing import Any
 from aiohttp import web
 
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.consensus.base.display import size_text
 from facechain.node.wire.stall_limit import LOWEST_BYTES_PER_SECOND, stall_limit
 
 from .error_responses import ApiProblem, bad_request
@@ -142,7 +143,7 @@ def late_body(seconds: float) -> ApiProblem:
         408,
         "request-timeout",
         f"the upload stalled for {seconds:g} s or was too slow; this node requires at least "
-        f"{LOWEST_BYTES_PER_SECOND // 1024} KiB per second, and more when it is busy, so try again",
+        f"{size_text(LOWEST_BYTES_PER_SECOND)} per second, and more when it is busy, so try again",
         expected=seconds,
         headers={"Connection": "close", "Retry-After": str(RETRY_AFTER_SECONDS)},
     )

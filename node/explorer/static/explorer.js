@@ -124,11 +124,11 @@ const mend = (shown, fresh) => {
   mendChildren(shown, fresh);
 };
 
+// The same words as the node's duration_text.
 const ago = (seconds) => {
-  for (const [length, unit] of [[86400, "d"], [3600, "h"], [60, "min"]]) {
-    if (seconds >= length) return `${Math.floor(seconds / length)} ${unit} ago`;
-  }
-  return `${seconds} s ago`;
+  const units = [[86400, "day"], [3600, "hour"], [60, "minute"]];
+  const [length, unit] = units.find(([length]) => seconds >= 2 * length) ?? [1, "second"];
+  return new Intl.RelativeTimeFormat("en").format(-Math.round(seconds / length), unit);
 };
 
 if (document.querySelector("[data-live]")) {

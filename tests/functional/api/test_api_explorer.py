@@ -11,7 +11,7 @@ from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.payloads import Attestation, Retract
 from facechain.media.pixels.limits import MAX_SIDE_PIXELS
 from facechain.node.explorer import search
-from facechain.node.explorer.rendering import ago, count, size, static_files, when
+from facechain.node.explorer.rendering import ago, count, static_files, when
 from support.api import Served, register, serve, write_objects
 from support.chain import ADMIN, SUBMITTER, seed
 from support.pictures import Picture, altered, describe, encode_png, make_picture, picture_batch
@@ -407,6 +407,6 @@ async def test_pages_load_nothing_from_elsewhere_and_run_nothing_inline() -> Non
 def test_values_are_shown_in_the_words_of_people() -> None:
     assert when(1_800_000_000_000) == "2027-01-15 08:00:00 UTC"
     assert when(2**64) == f"{2**64} ms"
-    assert (size(900), size(1536), size(3 << 30)) == ("900 B", "1.5 KiB", "3.0 GiB")
     assert count(1234567) == "1\u202f234\u202f567"
-    assert (ago(0, 59_000), ago(0, 60_000), ago(5, 0)) == ("59 s ago", "1 min ago", "0 s ago")
+    assert ago(0, 180_000) == "3 minutes ago"
+    assert ago(5, 0) == "0 seconds ago"

@@ -15,7 +15,6 @@ from facechain.consensus.payloads import Retract
 from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.built_in_models import CELEBA, PORTRAITS
-from facechain.media.dataset.download_size import rounded_size
 from facechain.media.portraits.options import PortraitOptions
 from facechain.node.api.views.data_sets import DataSetReader
 from facechain.node.explorer import network_activity
@@ -169,12 +168,6 @@ async def test_download_size_comes_from_files_or_from_the_built_in_generator(tmp
         write_objects(tmp_path, pictures)
         assert (await listed(served, "download_bytes"))[1] == sum(len(item.data) for item in pictures)
         assert (await listed(served, "terms"))[0] == TERMS
-    assert list(map(rounded_size, (7, 734_567, 999_999, 10**400))) == [
-        "7 B",
-        "730 kB",
-        "1 MB",
-        "1 PB or more",
-    ]
 
 
 @pytest.mark.parametrize("public_url", [None, "https://node.example/faces"])

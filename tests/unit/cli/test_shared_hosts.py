@@ -94,7 +94,7 @@ def test_our_own_error_keeps_its_advice_and_gains_the_limit(monkeypatch, capsys)
     error = RefusedError("this machine is out of memory", advice="use fewer faces")
     error.__cause__ = RuntimeError("DefaultCPUAllocator: can't allocate memory")
     report(error)
-    assert capsys.readouterr().err.endswith("8.0 GiB of address space (ulimit -v)\nnext: use fewer faces\n")
+    assert capsys.readouterr().err.endswith("8 GiB of address space (ulimit -v)\nnext: use fewer faces\n")
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ def test_what_the_papers_hour_would_have_taken_follows_from_its_zeros() -> None:
     told = dict(rows(mined, statements=5, heights=(8, 9, 9)))
     assert told["this run's batch"] == "5 statements, included in 2 blocks, 8 to 9"
     assert told["202,599 images, one block each (as in the paper)"].startswith(
-        "1.33e+10 hashes, which would take 1 h 51 min"
+        "1.33e+10 hashes, which would take 111 minutes"
     )
     assert told["hash rate needed for the paper's 1 h 14 min"].startswith("2.99 million hashes per second")
     assert told["time"] == "6.00 s in total, 3000.0 ms per block (slowest: 4000 ms)"
