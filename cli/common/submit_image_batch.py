@@ -231,7 +231,7 @@ def say_skipped(folder: BatchFolder) -> None:
     """Report on stderr which files were left out of a batch."""
     from facechain.media.files.image_finder import LeftOut
 
-    say_left_out(LeftOut(path=folder.path, others=folder.left_out, litter=folder.junk_files))
+    say_left_out(LeftOut(path=folder.path, others=folder.left_out, junk_files=folder.junk_files))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import time
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -56,7 +56,7 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     rows = [(item.name, item.state, item.found) for item in findings]
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
     lines += [line for item in findings for line in _advice_lines(item)]
-    emit([asdict(item) for item in findings], as_json=as_json, lines=lines)
+    emit([item.to_json() for item in findings], as_json=as_json, lines=lines)
     return ExitCode.FAILED if any(item.state is CheckSeverity.PROBLEM for item in findings) else ExitCode.OK
 
 
@@ -272,7 +272,7 @@ def _with_backup(finding: DoctorFinding, layout: DataDir) -> DoctorFinding:
 
     with suppress(*UNREADABLE), reading_store(layout.store) as reader:
         if loss := describe_loss(layout, reader):
-            return replace(finding, cure=loss.advice)
+            return replace(finding, advice=loss.advice)
     return finding
 
 
@@ -358,7 +358,7 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
     finding = good("checkpoint", f"{found}; no registration is overdue")
     has_witness = checkpoints.blocks or refusals or status.content.get("witness")
     if checkpoints.registrations and not has_witness:
-        finding = replace(finding, cure=FIRST_VOTE_ADVICE)
+        finding = replace(finding, advice=FIRST_VOTE_ADVICE)
     return [finding, *(warning("votes", *refusal) for refusal in refusals)]
 
 

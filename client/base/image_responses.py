@@ -19,15 +19,10 @@ class PerceptualMatch:
     distance: int
     pixel_hash: bytes
     file_hash: bytes
-    look: bytes | None = None
+    phash: bytes | None = None
     """Which of the perceptual hashes in the search request this image matched; None if the node does not say."""
     height: int = 0
     """The height of the block that contains the registration."""
-
-    @property
-    def phash(self) -> bytes | None:
-        """The requested perceptual hash that this image matched. This is an alias of `look`."""
-        return self.look
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -36,7 +31,7 @@ class PerceptualMatch:
             distance=fields.number("distance"),
             pixel_hash=claim.hash("pixel_hash"),
             file_hash=claim.hash("file_hash"),
-            look=fields.optional_hash("look"),
+            phash=fields.optional_hash("look"),
             height=claim.number("height"),
         )
 
@@ -65,7 +60,7 @@ class PerceptualSearch:
             if not Fields.of("claim", item.content.get("claim")).flag("pruned")
         )
         return cls(
-            matches=tuple(replace(match, look=match.phash or look) for match in matches),
+            matches=tuple(replace(match, phash=match.phash or look) for match in matches),
             scanned=fields.number("scanned"),
             is_complete=fields.flag("complete"),
         )

@@ -77,7 +77,7 @@ class BatchFolder:
     width: int
     height: int
     records: Records
-    looks: tuple[bytes, ...]
+    phashes: tuple[bytes, ...]
     """The perceptual hash of each image, in the same order as `names`."""
     public: bool
     """False if the batch was made as a private one, whose image files are not to be published."""
@@ -103,7 +103,7 @@ class BatchFolder:
     """The files in a plain folder that were omitted, for example because they are not images."""
     damaged: tuple[BatchRejected, ...] = ()
     """The error for each image that was skipped as damaged."""
-    litter: tuple[str, ...] = ()
+    junk_files: tuple[str, ...] = ()
     """The names of hidden files and operating system files, such as `.DS_Store`, that were ignored."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
     """The seeds from which the images' watermarks were derived, if there is more than one; otherwise empty.
@@ -144,16 +144,6 @@ class BatchFolder:
     """The paths of the images in shards that the author's patterns keep from being registered."""
     crop_folders: tuple[str, ...] = ()
     """The folders with real faces from `facechain crop` that the batch has files of."""
-
-    @property
-    def junk_files(self) -> tuple[str, ...]:
-        """The same as `litter`, under its usual name."""
-        return self.litter
-
-    @property
-    def phashes(self) -> tuple[bytes, ...]:
-        """The perceptual hashes. They are the same as `looks`, under their usual name."""
-        return self.looks
 
     def describe(self, name: str) -> str:
         """Return how messages name one of the batch's images."""
@@ -277,7 +267,7 @@ def read_plain_images(
         width=images[0].width,
         height=images[0].height,
         records=_records_of(images, indices),
-        looks=tuple(image.phash for image in images),
+        phashes=tuple(image.phash for image in images),
         public=True,
         seed=runs[0][1],
         seed_commitment=None,
@@ -291,7 +281,7 @@ def read_plain_images(
         left_out=found.left_out,
         damaged=found.damaged,
         stand_in_files=found.stand_in_files,
-        litter=source.litter,
+        junk_files=source.junk_files,
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
         disclosures=disclosures_of(source, images),
@@ -428,7 +418,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         width=images[0].width,
         height=images[0].height,
         records=records,
-        looks=tuple(image.phash for image in images),
+        phashes=tuple(image.phash for image in images),
         public=public,
         seed=facts.optional_hash("seed"),
         seed_commitment=_commitment(stages),

@@ -41,7 +41,7 @@ class ImageFacts:
     name: str
     pixel_hash: bytes
     file_hash: bytes
-    look: bytes
+    phash: bytes
     width: int
     height: int
     size_bytes: int
@@ -61,11 +61,6 @@ class ImageFacts:
     """Whether the image's metadata says that it is only partly AI-generated."""
     has_covered_faces: bool = False
     """Whether the image is a photograph whose faces `facechain anonymize` only covered."""
-
-    @property
-    def phash(self) -> bytes:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
-        return self.look
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,7 +125,7 @@ def _facts(file: _File, pixels: Pixels, phash: bytes) -> ImageFacts:
         name=file.name,
         pixel_hash=pixel_hash(pixels),
         file_hash=file_hash(file.data),
-        look=phash,
+        phash=phash,
         width=pixels.width,
         height=pixels.height,
         size_bytes=len(file.data),

@@ -103,7 +103,7 @@ def _unpacked(name: str, values: tuple[bytes, bytes, bytes, int, int, int, bytes
         name=name,
         pixel_hash=pixel_hash,
         file_hash=file_hash,
-        look=perceptual_hash,
+        phash=perceptual_hash,
         width=width,
         height=height,
         size_bytes=size,

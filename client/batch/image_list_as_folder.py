@@ -24,7 +24,7 @@ class ListedImages:
             if not isinstance(image, Path | bytes):
                 raise BatchRejected(f"each image must be a pathlib.Path or bytes, not {type(image).__name__}")
         self._images = images
-        self.litter: tuple[str, ...] = ()
+        self.junk_files: tuple[str, ...] = ()
         self.names = tuple(f"{number:08d}.png" for number in range(len(images)))
 
     @property

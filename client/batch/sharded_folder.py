@@ -90,7 +90,7 @@ class ShardedFolder:
 
     def __init__(self, tree: FolderSource | ZipSource, own_secrets: OwnSecrets | None = None) -> None:
         self._tree = tree
-        self.names, self.litter = tree.names, tree.litter
+        self.names, self.junk_files = tree.names, tree.junk_files
         self.shards: dict[str, ShardForm] = {}
         self.archives: dict[str, ZipSource | TarSource] = {}
         self.packed: dict[str, int] = {}

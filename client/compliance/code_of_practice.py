@@ -61,7 +61,7 @@ class Measure:
 class ComplianceFacts:
     """The facts about a batch from which its compliance report is computed."""
 
-    story: Provenance
+    provenance: Provenance
     """The verified provenance of the batch, with the record of the first image of the sample."""
     against: str
     """What the audit found wrong with the batch's registration; empty if the registration is valid."""
@@ -73,11 +73,6 @@ class ComplianceFacts:
     """Whether the node's detector for AI-generated images signed its result validly, as measure 2.1.2 requires."""
     withdrawn: Sequence[str] = ()
     """The names of the batch's withdrawn images."""
-
-    @property
-    def provenance(self) -> Provenance:
-        """The same as the field `story`, under its usual name."""
-        return self.story
 
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:

@@ -145,7 +145,7 @@ async def check_compliance(
         )
         found += [item async for item in marks]
     facts = ComplianceFacts(
-        story=replace(chosen[0].part.provenance, record=chosen[0].record, record_index=chosen[0].index),
+        provenance=replace(chosen[0].part.provenance, record=chosen[0].record, record_index=chosen[0].index),
         against=_objections(registered, len(withdrawn)),
         withdrawn=withdrawn,
         images=found,

@@ -34,7 +34,7 @@ def draft_of(
         width=batch.size[0],
         height=batch.size[1],
         records=records,
-        looks=tuple(phash for _, phash in images),
+        phashes=tuple(phash for _, phash in images),
         public=kind.publication is not Publication.PRIVATE,
         seed=batch.seed,
         seed_commitment=None,

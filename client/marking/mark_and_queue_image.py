@@ -157,7 +157,7 @@ def _entry(
         kind=kind,
         seed=seed,
         record=record,
-        look=marked.phash,
+        phash=marked.phash,
         size=size,
         file=file,
         is_resent=marked.is_unchanged,

@@ -92,7 +92,7 @@ class QueuedImage:
     kind: BatchKey
     seed: bytes
     record: Record
-    look: bytes
+    phash: bytes
     size: tuple[int, int]
     file: bytes | None = None
     """The file to upload after a node has accepted the image's registration, or None if nothing is to be uploaded.
@@ -104,11 +104,6 @@ class QueuedImage:
 
     Such a file may be registered already, which is checked before it is sent to a node.
     """
-
-    @property
-    def phash(self) -> bytes:
-        """The perceptual hash. This is an alias of `look`."""
-        return self.look
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -99,7 +99,7 @@ class JudgedClaim:
 
     result: Result
     verdict: Verdict
-    story: Provenance | None
+    provenance: Provenance | None
     """The image's provenance according to the evidence, or None if a check failed."""
     voucher: TrustAnchorKind | None
     as_of_ms: int
@@ -114,14 +114,11 @@ class JudgedClaim:
     other_network: OtherNetwork | None = None
     """Set if the proof failed only because the auditor trusts another network."""
 
-    @property
-    def provenance(self) -> Provenance | None:
-        """The same as `story`, under its usual name."""
-        return self.story
-
     def restated(self, provenance: Provenance, reasons: tuple[Reason, ...]) -> JudgedClaim:
         """Return what the same valid proof shows about another image of its batch, or about the batch as a whole."""
-        return replace(self, result=_claim_result(self.voucher, reasons), story=provenance, reasons=reasons)
+        return replace(
+            self, result=_claim_result(self.voucher, reasons), provenance=provenance, reasons=reasons
+        )
 
     @property
     def author(self) -> str:
@@ -311,7 +308,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
         return JudgedClaim(
             result=Result.FAILED,
             verdict=verdict,
-            story=None,
+            provenance=None,
             voucher=None,
             as_of_ms=anchor.header.time_ms,
             reasons=(Reason(cause=Cause.LAYER_FAILED, severity=Severity.BAD, text=text),),
@@ -327,7 +324,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
     return JudgedClaim(
         result=_claim_result(placed.voucher, reasons),
         verdict=verdict,
-        story=provenance,
+        provenance=provenance,
         voucher=placed.voucher,
         as_of_ms=anchor.header.time_ms,
         reasons=reasons,

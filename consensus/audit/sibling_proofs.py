@@ -78,7 +78,7 @@ class SharedProof:
             return None
         provenance = replace(self.provenance, record=record, record_index=item.index)
         return replace(
-            self.claim, story=provenance, verdict=restate_checks(self.claim.verdict, provenance, subject)
+            self.claim, provenance=provenance, verdict=restate_checks(self.claim.verdict, provenance, subject)
         )
 
     def _are_absent(self, encoded: bytes, index: int, record: Record) -> bool:

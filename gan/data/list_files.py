@@ -127,7 +127,7 @@ def _file(location: Location) -> File:
 
 
 def _count_skipped(census: IngestStatistics, source: FolderSource | ZipSource) -> None:
-    for _ in range(source.junk_count if isinstance(source, ZipSource) else len(source.litter)):
+    for _ in range(source.junk_count if isinstance(source, ZipSource) else len(source.junk_files)):
         census.leave(SYSTEM)
     if isinstance(source, FolderSource):
         for name in source.refused:

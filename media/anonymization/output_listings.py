@@ -242,7 +242,7 @@ class RecordedFolder(ResultFolder):
         # An unreadable result may be intact, for example in an archive, so the record keeps its review.
         edited = (name for name in changed if name not in self.read_errors)
         self.entries |= {name: replace(self.entries[name], is_checked=False) for name in edited}
-        others = (name for name in (*files.names, *files.litter) if name not in self.entries)
+        others = (name for name in (*files.names, *files.junk_files) if name not in self.entries)
         return FolderCheck(
             results=len(self.entries),
             checked=sum(

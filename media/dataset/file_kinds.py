@@ -39,10 +39,9 @@ class FileKind(Enum):
     COLUMNAR = auto()
     """A Parquet or Arrow file, whose rows may hold images."""
     TEXT = auto()
-    LITTER = auto()
+    JUNK = auto()
+    """A file that an operating system leaves behind, such as `.DS_Store`."""
     UNKNOWN = auto()
-    JUNK = LITTER
-    """A file that an operating system leaves behind, such as `.DS_Store`. `LITTER` is its released name."""
 
 
 def kind_of(name: str, file: IO[bytes]) -> FileKind:

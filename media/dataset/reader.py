@@ -131,7 +131,7 @@ class Contents:
         self._is_scanned = False
         self._is_in_tar = data_set.is_tar
         self._is_one_file = isinstance(data_set.source, _OneFile)
-        closed = data_set.source.litter
+        closed = data_set.source.junk_files
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
         self.is_one_shard = isinstance(data_set.source, _OneShard)
@@ -443,7 +443,7 @@ class Contents:
         return LeftOut(
             path=self.path,
             others=tuple(sorted(name for name in others if posixpath.basename(name) not in MARK_FILES)),
-            litter=tuple(sorted(hidden)),
+            junk_files=tuple(sorted(hidden)),
         )
 
     def _has_sidecars(self) -> bool:
@@ -584,7 +584,7 @@ def open_data_set(path: Path, *, error: type[FileRejected] = FileRejected) -> It
 class _OneFile:
     """A `StreamSource` with a single file."""
 
-    litter: tuple[str, ...] = ()
+    junk_files: tuple[str, ...] = ()
 
     def __init__(self, path: Path, error: type[FileRejected]) -> None:
         self._path = path

@@ -60,7 +60,7 @@ class FoundImage:
         return "/".join(names) or "image"
 
 
-@short_repr("path", "others", "litter")
+@short_repr("path", "others", "junk_files")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeftOut:
     """The files of one folder or archive that were skipped, as paths relative to it."""
@@ -68,13 +68,8 @@ class LeftOut:
     path: Path | S3Path
     others: tuple[str, ...]
     """Files that are not images."""
-    litter: tuple[str, ...]
+    junk_files: tuple[str, ...]
     """Hidden and system files and folders, such as `.DS_Store`."""
-
-    @property
-    def junk_files(self) -> tuple[str, ...]:
-        """An alias of `litter`."""
-        return self.litter
 
 
 @contextmanager
@@ -125,8 +120,8 @@ def open_images(
             except FileRejected as refusal:
                 images.append(FoundImage(name=str(path), given=given, read=partial(_refuse, refusal)))
                 continue
-            if on_left_out is not None and (others or source.litter):
-                on_left_out(LeftOut(path=path, others=others, litter=source.litter))
+            if on_left_out is not None and (others or source.junk_files):
+                on_left_out(LeftOut(path=path, others=others, junk_files=source.junk_files))
             images += (
                 FoundImage(
                     name=source.describe(name),

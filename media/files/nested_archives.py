@@ -480,8 +480,8 @@ class NestedSource:
             else:
                 self._locations |= {f"{name}/{below}": (inner, below) for below in inner.names}
         self.names = tuple(self._locations)
-        packed = (f"{name}/{below}" for name, inner in archives.items() for below in inner.litter)
-        self.litter = (*outer.litter, *packed)
+        packed = (f"{name}/{below}" for name, inner in archives.items() for below in inner.junk_files)
+        self.junk_files = (*outer.junk_files, *packed)
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         source, inside = self._locate(name)

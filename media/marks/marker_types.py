@@ -52,7 +52,7 @@ class MarkedImageData:
     notes: tuple[str, ...]
     pixels: Pixels
     pixel_hash: bytes
-    look: bytes
+    phash: bytes
     """The perceptual hash."""
     is_unchanged: bool = False
     """Whether the input already had the requested mark, and is returned as it was."""
@@ -65,11 +65,6 @@ class MarkedImageData:
     is_composite: bool = False
     """Whether the new manifest declares the image only partly AI-generated."""
 
-    @property
-    def phash(self) -> bytes:
-        """The perceptual hash. This is an alias of `look`."""
-        return self.look
-
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
         """Bundle a marked file with its pixels and hashes.
@@ -80,4 +75,4 @@ class MarkedImageData:
         stated = registration.get(PERCEPTUAL_HASH_KEY)
         phash = perceptual_hash(pixels) if stated is None else bytes.fromhex(stated)
         digest = bytes.fromhex(registration["pixel_hash"])
-        return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=phash)
+        return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, phash=phash)

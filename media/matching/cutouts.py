@@ -88,7 +88,7 @@ def find_cutouts(image: Pixels) -> dict[QueryHash, Cutout]:
         return {}
     hashed = ((_estimated_hash(item), item) for item in islice(_cutouts(rgb), CUTOUTS_MAX))
     return {
-        QueryHash(change=item.change, look=phash): item for phash, item in hashed if is_distinctive(phash)
+        QueryHash(change=item.change, phash=phash): item for phash, item in hashed if is_distinctive(phash)
     }
 
 

@@ -87,12 +87,7 @@ class QueryHash:
     """The perceptual hash of a query image with one edit undone."""
 
     change: QueryTransform
-    look: bytes
-
-    @property
-    def phash(self) -> bytes:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
-        return self.look
+    phash: bytes
 
     @property
     def match_distance(self) -> int:
@@ -112,11 +107,11 @@ def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHa
     changes, spectra = zip(*_transformed_spectra(pixels.to_array()), strict=True)
     hashes = (perceptual_hash(pixels), *_hashes(np.stack(spectra)))
     found = [
-        QueryHash(change=change, look=phash)
+        QueryHash(change=change, phash=phash)
         for change, phash in zip((QueryTransform.NONE, *changes), hashes, strict=True)
     ]
     if shown is not None and shown != hashes[0]:
-        found.insert(1, QueryHash(change=QueryTransform.NONE, look=shown))
+        found.insert(1, QueryHash(change=QueryTransform.NONE, phash=shown))
     return tuple(item for item in found if is_distinctive(item.phash))
 
 

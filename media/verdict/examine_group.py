@@ -32,7 +32,7 @@ def examine_plain(files: Sequence[tuple[str, bytes]]) -> Iterator[tuple[int, Aud
             path=name,
             file_hash=file_hash(data),
             pixel_hash=pixel_hash(pixels),
-            look=phash,
+            phash=phash,
             note=None,
             is_lossy=not is_png,
             pixels=pixels,

@@ -23,7 +23,7 @@ class AuditedImage:
     file_hash: bytes
     pixel_hash: bytes | None
     """The hash of the decoded pixels. None if the ledger does not accept such an image; `note` then says why."""
-    look: bytes
+    phash: bytes
     note: str | None
     """Why the image has no pixel hash; None if it has one."""
     is_lossy: bool = False
@@ -46,11 +46,6 @@ class AuditedImage:
     """
     is_bare_png: bool = False
     """Whether the file is a PNG with nothing but pixels, as `fetch` writes one. Only the audit of a data set checks it."""
-
-    @property
-    def phash(self) -> bytes:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
-        return self.look
 
     @property
     def digest(self) -> bytes:
@@ -76,7 +71,9 @@ class AuditedImage:
 
         if self.pixels is not None:
             return query_hashes(self.pixels, shown=self.shown)
-        return (QueryHash(change=QueryTransform.NONE, look=self.phash),) if is_distinctive(self.phash) else ()
+        return (
+            (QueryHash(change=QueryTransform.NONE, phash=self.phash),) if is_distinctive(self.phash) else ()
+        )
 
     def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
         """Return the watermark in the image's pixels, or None if none is found. This is slow, so call it in a thread.
@@ -159,7 +156,7 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, phash: bytes, note: st
         path=name,
         file_hash=file_hash(data),
         pixel_hash=None if note else pixel_hash(pixels),
-        look=phash,
+        phash=phash,
         note=note,
         is_lossy=note is None and is_known_by_file(data),
         pixels=pixels,

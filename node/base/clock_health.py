@@ -32,17 +32,12 @@ class ClockTrouble:
     """A problem with this machine's clock or with a block's timestamp, and the advice for the operator."""
 
     reason: str
-    cure: str
+    advice: str
     pauses_mining: bool
     """Whether mining must pause, because other nodes would refuse blocks with the current time."""
 
     def __str__(self) -> str:
         return f"{self.reason}; {self.advice}"
-
-    @property
-    def advice(self) -> str:
-        """What the operator should do. The field has the name of its JSON key, `cure`."""
-        return self.cure
 
 
 def future_tip_advice(
@@ -117,13 +112,13 @@ class ClockHealth:
         peers_agree = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
         if blocks_ahead_ms and not peers_agree:
             if jump or ahead > self._limit_ms:
-                return ClockTrouble(reason=waiting, cure=CLOCK_ADVICE, pauses_mining=True)
+                return ClockTrouble(reason=waiting, advice=CLOCK_ADVICE, pauses_mining=True)
             advice = f"{CLOCK_ADVICE}; if it is already correct, check the clocks of the other nodes"
-            return ClockTrouble(reason=waiting, cure=advice, pauses_mining=peers_ahead_ms is not None)
+            return ClockTrouble(reason=waiting, advice=advice, pauses_mining=peers_ahead_ms is not None)
         if ahead > self._limit_ms:
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock{set_back}",
-                cure=future_tip_advice(
+                advice=future_tip_advice(
                     chain, self._wall_ms() + self._limit_ms, lowest_rollback=lowest_rollback
                 ),
                 pauses_mining=True,
@@ -132,7 +127,7 @@ class ClockHealth:
             way = "forward" if jump > 0 else "back"
             return ClockTrouble(
                 reason=f"this machine's clock was set {way} by {_seconds(abs(jump))}",
-                cure=(
+                advice=(
                     f"if that was a mistake, {CLOCK_ADVICE}; otherwise the node will accept the new time after "
                     "a minute"
                 ),
@@ -140,7 +135,7 @@ class ClockHealth:
             )
         if blocks_ahead_ms:
             advice = "the peers agree with this clock, so the producer of those blocks has the wrong time"
-            return ClockTrouble(reason=waiting, cure=advice, pauses_mining=False)
+            return ClockTrouble(reason=waiting, advice=advice, pauses_mining=False)
         return None
 
     def _jump_ms(self) -> int:

@@ -31,13 +31,8 @@ _WORDS: Final = HASH_BYTES // 8
 class HashQuery:
     """A query for similar images: a perceptual hash (the field `look`), and by how many bits a match may differ."""
 
-    look: bytes
+    phash: bytes
     max_distance: int
-
-    @property
-    def phash(self) -> bytes:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
-        return self.look
 
 
 @dataclass(frozen=True, slots=True, order=True)

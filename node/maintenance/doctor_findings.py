@@ -23,13 +23,12 @@ class DoctorFinding:
     name: str
     state: CheckSeverity
     found: str
-    cure: str = ""
+    advice: str = ""
     """The next steps. `consensus.base.steps.steps_of` gives them as values."""
 
-    @property
-    def advice(self) -> str:
-        """What the operator should do. The field has the name of its JSON key, `cure`."""
-        return self.cure
+    def to_json(self) -> dict[str, str]:
+        return {"name": self.name, "state": self.state, "found": self.found, "cure": self.advice}
+
 
 
 def good(name: str, found: str) -> DoctorFinding:
@@ -39,9 +38,9 @@ def good(name: str, found: str) -> DoctorFinding:
 
 def problem(name: str, found: str, advice: str) -> DoctorFinding:
     """Return the result of a check that found a fault which stops the node from working."""
-    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, cure=advice)
+    return DoctorFinding(name=name, state=CheckSeverity.PROBLEM, found=found, advice=advice)
 
 
 def warning(name: str, found: str, advice: str) -> DoctorFinding:
     """Return the result of a check that found something which will cause a problem later."""
-    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, cure=advice)
+    return DoctorFinding(name=name, state=CheckSeverity.WARNING, found=found, advice=advice)

@@ -48,16 +48,11 @@ class StoredPeers:
     book: AddressBook
     bans: BanList
     anchors: tuple[Endpoint, ...]
-    trouble: StoreError | None = None
+    store_error: StoreError | None = None
     """The error that occurred if loading could not delete the saved list of peers to reconnect to, or else None.
 
     That list is deleted so that it applies to only one start of the node.
     """
-
-    @property
-    def store_error(self) -> StoreError | None:
-        """The same as `trouble`, under its usual name."""
-        return self.trouble
 
 
 def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> StoredPeers:
@@ -84,7 +79,7 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
     for key, value in ban_rows.items():
         with suppress(DecodeError, ValueError):
             bans.restore(PeerPattern.parse(key.decode()), Ban.decode(value))
-    return StoredPeers(book=book, bans=bans, anchors=anchors, trouble=store_error)
+    return StoredPeers(book=book, bans=bans, anchors=anchors, store_error=store_error)
 
 
 def _entries(values: Iterable[bytes]) -> list[AddressEntry]:

@@ -48,7 +48,7 @@ class Source(Protocol):
         """The files' paths relative to the root, sorted, with `/` as the separator."""
 
     @property
-    def litter(self) -> tuple[str, ...]:
+    def junk_files(self) -> tuple[str, ...]:
         """The hidden and system files and folders that were left out of `names`, sorted."""
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
@@ -125,7 +125,7 @@ class FolderSource:
         """List the files below `root`, except those in the subfolder `skip`.
 
         Folders with one of the lower-case names `skip_folders` are treated as system folders.
-        `with_hidden` lists hidden and system files too. `litter` then has only such folders as cannot be read.
+        `with_hidden` lists hidden and system files too. `junk_files` then has only such folders as cannot be read.
 
         Symbolic links to files are followed only if `follow_links` is true. Links to folders are never
         followed.
@@ -145,7 +145,7 @@ class FolderSource:
         self.refused: dict[str, FileRejected] = {}
         """The error for each link or special file that will not be read. These files are still listed in `names`."""
         self.names = tuple(sorted(self._walk()))
-        self.litter = tuple(sorted(self._junk_files))
+        self.junk_files = tuple(sorted(self._junk_files))
 
     def _walk(self) -> Iterator[str]:
         """Yield the relative paths of all files below the root, in any order."""
@@ -278,7 +278,7 @@ class ZipSource:
             self._members[f"{len(self._members)}\0{key}" if key in self._members else key] = member
             check_count(path, len(self._members), error)
         self.names = tuple(self._members)
-        self.litter = tuple(sorted(junk_files))
+        self.junk_files = tuple(sorted(junk_files))
 
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
         problem = advice = None
@@ -359,7 +359,7 @@ class SubSource:
         self._inner = inner
         self._prefix = prefix
         self.names = tuple(name.removeprefix(prefix) for name in inner.names if name.startswith(prefix))
-        self.litter = inner.litter
+        self.junk_files = inner.junk_files
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         return self._inner.read(self._prefix + name, max_bytes=max_bytes)

@@ -354,7 +354,7 @@ class S3Source:
         self.sizes: dict[str, int] = {}
         """The size in bytes of each file in `names`."""
         self.names: tuple[str, ...] = ()
-        self.litter: tuple[str, ...] = ()
+        self.junk_files: tuple[str, ...] = ()
         self._faulty: set[str] = set()
         """The files for which the server has failed since it last sent one."""
         self.refresh()
@@ -377,7 +377,7 @@ class S3Source:
                 raise FileRejected(
                     f"{self._root} has more than {FILES_MAX:,} files", advice="split it into parts"
                 )
-        self.sizes, self.names, self.litter = sizes, tuple(sorted(sizes)), tuple(sorted(junk_files))
+        self.sizes, self.names, self.junk_files = sizes, tuple(sorted(sizes)), tuple(sorted(junk_files))
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         if self.sizes[name] > max_bytes:

@@ -55,7 +55,7 @@ def open_tar(file: IO[bytes]) -> tarfile.TarFile:
 class TarSource:
     """A `StreamSource` for the files in a tar archive, hidden ones included. Threads may share it."""
 
-    litter: tuple[str, ...] = ()
+    junk_files: tuple[str, ...] = ()
 
     def __init__(self, path: Path, file: IO[bytes], *, error: type[FileRejected]) -> None:
         """List the uncompressed archive `file`, which messages call `path`. Raise `error` if it is damaged or unsafe."""

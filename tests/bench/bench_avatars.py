@@ -77,13 +77,13 @@ class Faces:
             yield variety, map(Image.fromarray, self.portraits("unregistered", variety, STRANGERS))
 
     async def search_looks(self, asked, *, limit):
-        wanted = [HashQuery(look=phash, max_distance=distance) for phash, distance in asked]
+        wanted = [HashQuery(phash=phash, max_distance=distance) for phash, distance in asked]
         matches = (
             PerceptualMatch(
                 distance=distance,
                 pixel_hash=self.registered[row].pixel_hash,
                 file_hash=self.registered[row].file_hash,
-                look=asked[number][0],
+                phash=asked[number][0],
             )
             for distance, row, number in scan(self.hashes, wanted, limit)
         )
@@ -97,7 +97,7 @@ class Faces:
 
     def outcome(self, image, original):
         checked = AuditedImage(
-            path="", file_hash=b"", pixel_hash=None, look=b"", note=None, pixels=pixels(image)
+            path="", file_hash=b"", pixel_hash=None, phash=b"", note=None, pixels=pixels(image)
         )
         match = self.run(search_near_duplicates(self, checked)).best
         if match is None:

@@ -77,7 +77,7 @@ def like_faces(faces: Images, count: int, random: np.random.Generator) -> Hashes
 
 def wanted_for(image: Image.Image) -> list[HashQuery]:
     return [
-        HashQuery(look=item.phash, max_distance=item.match_distance)
+        HashQuery(phash=item.phash, max_distance=item.match_distance)
         for item in query_hashes(pixels_of(image))
     ]
 

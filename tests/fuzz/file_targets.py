@@ -197,7 +197,7 @@ def _batch_files() -> dict[str, bytes]:
                 name="",
                 pixel_hash=picture.pixel_hash,
                 file_hash=picture.file_hash,
-                look=picture.phash,
+                phash=picture.phash,
                 width=8,
                 height=8,
                 size_bytes=len(picture.data),

@@ -63,7 +63,7 @@ class AuditedRegistration:
 
     A proof can pass them all and still come from a chain that the auditor has no reason to trust.
     """
-    story: Provenance | None
+    provenance: Provenance | None
     """Who registered the image, when, and how it was made, according to the proof; None if a check failed."""
     judged: JudgedClaim | None = None
     """The audit result for this registration alone."""
@@ -71,12 +71,7 @@ class AuditedRegistration:
     @classmethod
     def of(cls, claim: JudgedClaim, proof: bytes) -> AuditedRegistration:
         """Pair the result for a registration with its proof file."""
-        return cls(proof=proof, verdict=claim.verdict, story=claim.provenance, judged=claim)
-
-    @property
-    def provenance(self) -> Provenance | None:
-        """The same as `story`, under its usual name."""
-        return self.story
+        return cls(proof=proof, verdict=claim.verdict, provenance=claim.provenance, judged=claim)
 
 
 @short_repr("result", "digest", "claims", "regenerated", "network_trusted")

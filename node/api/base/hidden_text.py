@@ -197,7 +197,7 @@ class HiddenText:
         )
         signed = reasons_of(provenance)
         others = (reason for reason in claim.reasons if reason not in signed)
-        return replace(claim, story=shown, reasons=(*reasons_of(shown), *others))
+        return replace(claim, provenance=shown, reasons=(*reasons_of(shown), *others))
 
     def _hides_notes_on(self, target: bytes, record: int | None) -> bool:
         return record in self._hidden.erased.get(target, ()) or self.hides(target)

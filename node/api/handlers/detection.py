@@ -41,7 +41,7 @@ class Upload:
     file_hash: bytes
     pixel_hash: bytes | None
     """The hash of the image's pixels, or None if the file cannot be registered as it is."""
-    look: bytes | None
+    phash: bytes | None
     """The image's perceptual hash; None if the file was not decoded."""
     readings: tuple[QueryHash, ...] = ()
     """Perceptual hashes of variants of the image: mirrored, rotated or trimmed."""
@@ -54,11 +54,6 @@ class Upload:
     is_lossy: bool = False
     """Whether another decoder may get other pixels from the file."""
 
-    @property
-    def phash(self) -> bytes | None:
-        """The perceptual hash. It is the same as `look`, under its usual name."""
-        return self.look
-
     @classmethod
     def of(cls, image: AuditedImage, preview: Callable[[Pixels], str] | None = None) -> Self:
         """Collect the hashes and size of an uploaded image, for display on the result page.
@@ -69,7 +64,7 @@ class Upload:
         return cls(
             file_hash=image.file_hash,
             pixel_hash=image.pixel_hash,
-            look=image.phash,
+            phash=image.phash,
             width=0 if pixels is None else pixels.width,
             height=0 if pixels is None else pixels.height,
             rejected=image.note or "",
@@ -80,7 +75,7 @@ class Upload:
     @classmethod
     def undecoded(cls, data: bytes, why: str) -> Self:
         """Describe an uploaded file that was not decoded as an image, for the reason `why`."""
-        return cls(file_hash=file_hash(data), pixel_hash=None, look=None, rejected=why)
+        return cls(file_hash=file_hash(data), pixel_hash=None, phash=None, rejected=why)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -114,7 +114,7 @@ def _nominate(
     Among the images with a similar hash, both the closest and the oldest are selected, except those that this
     node has pruned. Returns these candidates, each with the hash that found it, and the number of hashes searched.
     """
-    wanted = [HashQuery(look=item.phash, max_distance=item.match_distance) for item in readings]
+    wanted = [HashQuery(phash=item.phash, max_distance=item.match_distance) for item in readings]
     nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=limit)
     candidates = {}
     for near in (*nearest, *older_matches(snapshot, wanted, nearest, limit=limit)):

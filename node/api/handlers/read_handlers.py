@@ -312,7 +312,7 @@ async def get_looks(request: web.Request) -> web.Response:
     if len(names) >= PHASHES_ASKED_MAX:
         raise bad_request("also", expected=f"at most {PHASHES_ASKED_MAX - 1} hashes", got=len(names))
     nearer = query_uint(request, "also_distance", distance, maximum=PHASH_BITS)
-    also = [HashQuery(look=read_hash(name, "also"), max_distance=nearer) for name in names]
+    also = [HashQuery(phash=read_hash(name, "also"), max_distance=nearer) for name in names]
     return await json_view(
         request,
         lambda snapshot: visual_matches_view(snapshot, phash, max_distance=distance, limit=limit, also=also),

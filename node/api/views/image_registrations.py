@@ -244,7 +244,7 @@ def visual_matches_view(
 
     A match differs in at most `max_distance` bits. `also` lists further perceptual hashes to search for.
     """
-    wanted = (HashQuery(look=phash, max_distance=max_distance), *also)
+    wanted = (HashQuery(phash=phash, max_distance=max_distance), *also)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
 
     def views(matches: Sequence[HashMatch]) -> list[JsonObject]:
@@ -304,6 +304,6 @@ def search_perceptual_hash(
     The result is (matches, number of registered hashes searched, True). Each match is (differing bits,
     position on the chain). The True says that no hash was skipped.
     """
-    wanted = (HashQuery(look=phash, max_distance=max_distance),)
+    wanted = (HashQuery(phash=phash, max_distance=max_distance),)
     nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
     return [(near.distance, near.place) for near in nearest], scanned, complete

@@ -355,7 +355,9 @@ async def test_peers_are_listed() -> None:
 async def test_a_wrong_clock_shows_in_status_health_and_metrics() -> None:
     async with serve() as served:
         assert (await served.get("/v1/status"))["clock"] == {"state": "ok", "reason": None, "cure": None}
-        served.node.clock_is_wrong = ClockTrouble(reason="an hour behind", cure="set it", pauses_mining=True)
+        served.node.clock_is_wrong = ClockTrouble(
+            reason="an hour behind", advice="set it", pauses_mining=True
+        )
         clock = (await served.get("/v1/status"))["clock"]
         assert clock == {"state": "wrong", "reason": "an hour behind", "cure": "set it"}
         assert (await served.get("/healthz", status=503))["error"]["code"] == "clock-wrong"

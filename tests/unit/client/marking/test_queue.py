@@ -42,7 +42,7 @@ def add(queue, model="m", now_ms=0):
     digest = sha256(seed + number.to_bytes(4))
     record = Record(pixel_hash=digest, file_hash=digest, generator_index=number, cluster=NO_CLUSTER)
     queue.add(
-        QueuedImage(kind=kind, seed=seed, record=record, look=digest, size=(8, 8)), LIMITS, now_ms=now_ms
+        QueuedImage(kind=kind, seed=seed, record=record, phash=digest, size=(8, 8)), LIMITS, now_ms=now_ms
     )
     return seed, number
 

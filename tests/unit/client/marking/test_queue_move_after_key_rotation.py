@@ -38,7 +38,7 @@ def add(queue, file, model="m", **options):
         cluster=NO_CLUSTER,
     )
     entry = QueuedImage(
-        kind=kind, seed=seed, record=record, look=sha256(b"look" + file), size=(8, 6), file=file, **options
+        kind=kind, seed=seed, record=record, phash=sha256(b"look" + file), size=(8, 6), file=file, **options
     )
     queue.add(entry, LIMITS, now_ms=7)
 

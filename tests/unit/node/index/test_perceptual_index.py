@@ -80,11 +80,11 @@ class Chain:
     def check_on(self, reader: ChainReader) -> int:
         """Ask for every hash that any branch has had, and return how many images were searched."""
         self.seen |= {column[-32:] for _, column in reader.phashes()}
-        near = [HashQuery(look=flipped(phash, range(7)), max_distance=20) for phash in sorted(self.seen)]
+        near = [HashQuery(phash=flipped(phash, range(7)), max_distance=20) for phash in sorted(self.seen)]
         for wanted, limit in (
             (near, 999),
             (near, 3),
-            ([*near[:2], HashQuery(look=bytes(32), max_distance=256)], 9),
+            ([*near[:2], HashQuery(phash=bytes(32), max_distance=256)], 9),
         ):
             expected, scanned, _ = find_near(reader.phashes(), wanted, limit=limit)
             assert expected

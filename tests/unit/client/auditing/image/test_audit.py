@@ -246,7 +246,7 @@ def without_peers(node: LoneNode) -> None:
 
 
 def with_a_wrong_clock(node: LoneNode) -> None:
-    node.clock_is_wrong = ClockTrouble(reason="an hour behind", cure="set it", pauses_mining=True)
+    node.clock_is_wrong = ClockTrouble(reason="an hour behind", advice="set it", pauses_mining=True)
 
 
 def with_an_old_tip(node: LoneNode) -> None:
