@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditedImage:
-    """A decoded image file with the hashes by which it is looked up. `look` is its perceptual hash."""
+    """A decoded image file with the hashes by which it is looked up."""
 
     path: str
     """The file's path, or a display name if the image was passed as bytes."""
