@@ -24,9 +24,9 @@ from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.client.base.default_node import default_address
 from facechain.client.base.errors import ClientError, UnreachableError
 from facechain.client.base.final_blocks import RESUME_AFTER_REPAIR, FinalBlocksLost
-from facechain.client.base.links import is_local_link, read_link
+from facechain.client.base.links import read_link
 from facechain.client.base.node_requests import TOKEN_CODE, NodeRefused
-from facechain.client.base.node_url import DEFAULT_API, base_url, without_credentials
+from facechain.client.base.node_url import DEFAULT_API, base_url, is_local_link, without_credentials
 from facechain.client.submitting.delivery import RESUME_ADVICE
 from facechain.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.consensus.base.exit_codes import ReportedError

@@ -33,7 +33,6 @@ from facechain.client.base.events import follow
 from facechain.client.base.file_errors import reading_input
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.base.node_requests import persistent_for
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.shared_images import LossGuard
 from facechain.client.submitting.request import SubmitRequest
@@ -377,7 +376,7 @@ class AsyncNodeClient:
             limit: the number of data sets per page, at most 100.
 
         Raises:
-            RefusedError: the node runs release 0.6.0 or earlier.
+            RefusedError: the node only checks images.
         """
         from facechain.client.base.data_set_listing import list_data_sets
 
@@ -667,7 +666,7 @@ class AsyncNodeClient:
         from facechain.client.submitting.submitter import Submitter
 
         return Submitter(
-            client=persistent_for(self.api, timeout_seconds),
+            client=self.api.persistent_for(timeout_seconds),
             outbox=self._outbox(),
             open_key=lambda: key,
             timeout_seconds=timeout_seconds,

@@ -10,6 +10,7 @@ of the decrypted images are all checked here.
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
@@ -26,7 +27,6 @@ from facechain.client.base.errors import (
     UsageError,
 )
 from facechain.client.base.file_errors import reading_input
-from facechain.client.base.loggers import client_logger
 from facechain.client.base.responses import Fields
 from facechain.client.submitting.batch_parts import all_parts, registered_parts
 from facechain.client.submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from facechain.consensus.payloads import AnyPayload
     from facechain.consensus.statement import BatchHeader
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 FETCHED_AT_ONCE: Final = 8
 KEY_TESTS_MAX: Final = 8

@@ -14,8 +14,8 @@ from facechain.cli.common.generator_options import folders_are_people_option
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PathType
+from facechain.cli.common.progress import bars
 from facechain.cli.common.ray_options import EngineOptions, engine_options
-from facechain.cli.common.submit_image_batch import bars
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.display import counted

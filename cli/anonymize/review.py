@@ -15,7 +15,7 @@ import click
 from facechain.cli.common.options import Command, file_option
 from facechain.cli.common.output import say, say_left_out, say_warning
 from facechain.cli.common.path_types import PathType
-from facechain.cli.common.submit_image_batch import bars
+from facechain.cli.common.progress import bars
 from facechain.node.settings.data_dir import PRIVATE_MODE
 from facechain.system.errors import ConfigError
 from facechain.system.platforms import HAS_BUILT_IN_DESKTOP

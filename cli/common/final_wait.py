@@ -44,7 +44,7 @@ def await_checkpoint(
     resume: Step | None = None,
 ) -> None:
     """Wait as `wait_until_final` does, and report on stderr why that may take long, and when it has ended."""
-    from facechain.client.base.node_requests import line_of, persistent_for
+    from facechain.client.base.node_requests import note_answered
     from facechain.client.submitting.finality import wait_until_final
     from facechain.client.witnessing.overdue import explain_overdue
 
@@ -63,7 +63,7 @@ def await_checkpoint(
             found, advice = await explain_overdue(client, target.data_dir, checkpoints, overdue)
             say_warning(f"{found}; {advice}")
 
-        line_of(client).has_answered = True  # in the session that sent the statements
+        note_answered(client)  # in the session that sent the statements
         return await wait_until_final(
             client,
             statements,
@@ -74,7 +74,7 @@ def await_checkpoint(
             on_overdue=warn,
             on_delay=None
             if is_quiet
-            else partial(note_delay, (await persistent_for(client, target.timeout).params()).spacing_ms),
+            else partial(note_delay, (await client.persistent_for(target.timeout).params()).spacing_ms),
             outlasts_delay=isinstance(target.timeout, DefaultTimeout),
         )
 

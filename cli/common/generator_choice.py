@@ -10,10 +10,8 @@ from typing import TYPE_CHECKING, Final
 import click
 from click.core import ParameterSource
 
-from facechain.cli.errors import UsageError
-
 from .generator_options import device_option, micro_batch_option, warn_if_unfinished
-from .options import LongNameOption, add_options, bundle_options, path_option
+from .options import LongNameOption, add_options, bundle_options
 from .output import say, say_detail
 from .path_types import PATH_OR_TEXT
 
@@ -33,17 +31,11 @@ class GeneratorChoice:
     """The values of the options that `generator_choice_options` adds."""
 
     generator: str | None
-    checkpoint: Path | None
     per_person: int
     restrictions: tuple[str, ...]
     micro_batch: int
     device: str
     variety: str = "normal"
-
-    @property
-    def source(self) -> str | Path | None:
-        """The generator that the user named, or None for the default."""
-        return named_generator(self.generator, self.checkpoint)
 
     def portraits(self) -> PortraitOptions:
         from facechain.gan.faces.portrait_options import PortraitOptions
@@ -60,7 +52,7 @@ class GeneratorChoice:
         from facechain.gan.faces.onnx_generator import OnnxGenerator
         from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 
-        source, portraits = self.source, self.portraits()
+        source, portraits = self.generator, self.portraits()
         try:
             loaded, stages = open_any_generator(source) if source else self._open_unnamed(begun_with)
         except ModuleNotFoundError as error:
@@ -119,28 +111,14 @@ def is_given(parameter: str) -> bool:
     return click.get_current_context().get_parameter_source(parameter) is not ParameterSource.DEFAULT
 
 
-def named_generator(generator: str | None, checkpoint: Path | None) -> str | Path | None:
-    """Return the value of `--generator` or `--checkpoint`, whichever was given."""
-    if generator is not None and checkpoint is not None:
-        raise UsageError(
-            "--generator and --checkpoint cannot be used together", advice="use only --generator"
-        )
-    return checkpoint if generator is None else generator
-
-
-def generator_name_options(default: str) -> tuple[Callable[..., object], ...]:
-    """Return `--generator` and `--checkpoint`. `default` says in the help what is used without them."""
-    return (
-        click.option(
-            "--generator",
-            metavar="NAME|PATH",
-            type=PATH_OR_TEXT,
-            help="Generator to use: portraits, celeba-32, an ONNX or safetensors file, or the folder of a "
-            f"training run. [default: {default}]",
-        ),
-        path_option(
-            "--checkpoint", exists=True, default=None, help="Like --generator, but only for a file or folder."
-        ),
+def generator_option(default: str) -> Callable[..., object]:
+    """Return `--generator`. `default` says in the help what is used without it."""
+    return click.option(
+        "--generator",
+        metavar="NAME|PATH",
+        type=PATH_OR_TEXT,
+        help="Generator to use: portraits, celeba-32, an ONNX or safetensors file, or the folder of a "
+        f"training run. [default: {default}]",
     )
 
 
@@ -148,9 +126,7 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
     """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
     return add_options(
         bundle_options("choice", GeneratorChoice)(command),
-        *generator_name_options(
-            "celeba-32, or portraits if PyTorch is missing or you change a portrait option"
-        ),
+        generator_option("celeba-32, or portraits if PyTorch is missing or you change a portrait option"),
         click.option(
             "--per-person",
             type=click.IntRange(1),

@@ -106,13 +106,9 @@ def progress_bar(
     total: int | None,
     title: str,
     *,
-    unit: str = "img",  # noqa: ARG001 - kept for callers of the released signature
     quiet: bool = False,
 ) -> Iterator[Callable[[int], None]]:
-    """Show a progress bar for a single step, and yield a function that advances it by a given amount.
-
-    The argument `unit` is accepted but has no effect.
-    """
+    """Show a progress bar for a single step, and yield a function that advances it by a given amount."""
     done = 0
 
     def advance(amount: int) -> None:

@@ -21,7 +21,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from facechain.system.install_advice import install_advice
 
-from .generator_choice import generator_name_options, named_generator
+from .generator_choice import generator_option
 from .generator_options import device_option
 from .options import add_options, bundle_options
 from .output import say
@@ -47,21 +47,19 @@ class RegenerationOptions:
     They name the generator, the seed, the device, and the models that read Adobe's TrustMark watermark.
     """
 
-    checkpoint: Path | None
-    """The file or training folder of the model that generated the image, or None for the built-in model."""
     seed: str | None
     """The random seed from which the image was generated. If None, the published seed is fetched from the node."""
     device: str
     trustmark_models: Path | None
     generator: str | None = None
-    """A built-in name or a path, in place of `checkpoint`."""
+    """The built-in name, file or training folder of the generator. None means the one that the registration names."""
 
 
 def regeneration_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options for regenerating an image, passed to the command as `regeneration: RegenerationOptions`."""
     return add_options(
         bundle_options("regeneration", RegenerationOptions)(command),
-        *generator_name_options("the built-in generator named in the registration"),
+        generator_option("the built-in generator named in the registration"),
         click.option(
             "--seed",
             default=None,
@@ -143,7 +141,7 @@ class _Generators:
         from facechain.gan.faces.regenerate_image import ImageRegenerator
 
         return ImageRegenerator(
-            generator=named_generator(self._regeneration.generator, self._regeneration.checkpoint),
+            generator=self._regeneration.generator,
             device=self._regeneration.device,
             trustmarks=TrustMarkReader(self._regeneration.trustmark_models, say),
         )
@@ -169,7 +167,7 @@ class _Generators:
             ) from error
         except OtherModelError as error:
             cause = error.message
-            if self._regeneration.generator is None and self._regeneration.checkpoint is None:
+            if self._regeneration.generator is None:
                 cause = "the registered model is not built in, and its file was not specified"
             raise UsageError(
                 f"{cause}; {CANNOT_REGENERATE}", advice=_how_to_get(provenance, registered.model)

@@ -20,8 +20,7 @@ from facechain.node.settings.data_dir import known_network
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
 from .output import facts, say, say_left_out, say_warning
-from .progress import Progress
-from .progress import bars as bars  # noqa: PLC0414 - exported
+from .progress import Progress, bars
 from .questions import can_ask, confirm_signing, is_script
 
 if TYPE_CHECKING:
@@ -267,11 +266,10 @@ class SubmissionReporter:
 
     def submitter(self, client: NodeApi, open_key: Callable[[], LedgerKey]) -> Submitter:
         """Return a submitter for the data directory's outbox, which reports here."""
-        from facechain.client.base.node_requests import persistent_for
         from facechain.client.submitting.submitter import Submitter
 
         return Submitter(
-            client=persistent_for(client, self._target.timeout),
+            client=client.persistent_for(self._target.timeout),
             outbox=self._target.outbox,
             open_key=open_key,
             timeout_seconds=self._target.timeout,

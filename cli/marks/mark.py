@@ -10,7 +10,7 @@ import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.declared_model_options import model_options, weights_hash
-from facechain.cli.common.failed_files import raise_failures, with_file_name
+from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
 from facechain.cli.common.output import emit, say, say_left_out, say_warning
@@ -233,9 +233,4 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
     for file in report.files:
         for note in file.notes:
             say(f"note: {file.copy}: {note}")
-    optional = [failure for failure in report.failed if failure.is_optional and report.files]
-    for failure in optional:
-        say_warning(f"not marked: {with_file_name(failure.source, failure.error)}")
-    raise_failures(
-        (failure.source, failure.error) for failure in report.failed if not (failure.is_optional and optional)
-    )
+    raise_failures((failure.source, failure.error) for failure in report.failed)

@@ -34,7 +34,7 @@ def init_single_server(
 
     `draft` returns the unsigned genesis for the given administrators and producers.
     """
-    from facechain.client.base.links import is_local_link
+    from facechain.client.base.node_url import is_local_link
     from facechain.node.settings.single_server import ADMIN_KEY, PUBLISHER_KEY, SingleServer
 
     server = SingleServer.plan(data_dir, name=name, public_url=public_url or "")

@@ -73,7 +73,7 @@ if TYPE_CHECKING:
     from facechain.node.image_store.storage.comparison_thumbnails import References
     from facechain.node.settings.config import NodeConfig
 
-_log = logging.getLogger("facechain.node.upload_registration")  # the name that operators configure
+_log = logging.getLogger(__name__)
 
 FILES_MAX: Final = 16_384
 UNPACKED_BYTES_MAX: Final = 2**28
@@ -424,8 +424,7 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
     if isinstance(error, NotFoundError):
         return ApiProblem(404, "not-marked", message)
     if isinstance(error, UsageError):
-        # An image of an unsuitable size keeps the code `image-refused`, which released versions answer for
-        # it.
+        # An image of an unsuitable size gets the code `image-refused`.
         is_unreadable = isinstance(error, NoWatermarkError) and not isinstance(
             error.__cause__, WatermarkSizeError
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns, facts, plain
-from facechain.client.base.links import is_local_link
+from facechain.client.base.node_url import is_local_link
 from facechain.client.submitting.uploads.upload_result import ONLY_LIST_HELD, UploadState
 from facechain.consensus.base.display import counted
 from facechain.system.command_lines import quote_url

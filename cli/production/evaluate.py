@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from facechain.cli.common.generator_choice import generator_name_options, named_generator
+from facechain.cli.common.generator_choice import generator_option
 from facechain.cli.common.generator_options import (
     device_option,
     evaluation_holdout_option,
@@ -46,7 +46,7 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
 
 
 def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
-    return add_options(command, *generator_name_options("celeba-32"))
+    return add_options(command, generator_option("celeba-32"))
 
 
 @click.command(
@@ -55,7 +55,6 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
         USUAL: ["--generator", "--images", "--data", "--count", "--network", "--out", "--device"],
         "Measurement": ["--distances", "--holdout-share", "--rounds", "--seed", "--beside", "--verbose"],
         "Weights": [
-            "--checkpoint",
             "--inception-weights",
             "--torchvision-weights",
             "--resnet-weights",
@@ -149,7 +148,6 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
 def evaluate(
     *,
     generator: str | None,
-    checkpoint: Path | None,
     data: Path,
     count: int,
     names: tuple[str, ...],
@@ -181,9 +179,8 @@ def evaluate(
     from facechain.gan.metrics.extractors import open_network
     from facechain.gan.metrics.merge_evaluations import read_earlier
 
-    source = named_generator(generator, checkpoint)
     if images is not None:
-        _check_options_for_images(has_generator=source is not None, beside=beside, out=out)
+        _check_options_for_images(has_generator=generator is not None, beside=beside, out=out)
     earlier = None if beside is None else read_earlier(beside)
     files = {
         "inception_weights": inception_weights,
@@ -204,7 +201,7 @@ def evaluate(
         verbose=verbose,
     )
     if images is None:
-        _evaluate_generator(source or DEFAULT_GENERATOR, request, earlier)
+        _evaluate_generator(generator or DEFAULT_GENERATOR, request, earlier)
     else:
         _evaluate_images(images, request)
 

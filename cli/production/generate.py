@@ -24,7 +24,7 @@ _NOT_REGISTERED: Final = (
     sections={
         USUAL: ["--generator", "--count", "--out", "--seed", "--first", "--border", "--size"],
         "Portraits": ["--variety", "--per-person", "--with"],
-        "Computing": ["--device", "--workers", "--micro-batch", "--checkpoint"],
+        "Computing": ["--device", "--workers", "--micro-batch"],
     },
     epilog=examples(
         "facechain generate --variety studio --with age=adult --count 64 --size 64 --seed 7 --out avatars/",

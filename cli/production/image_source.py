@@ -49,7 +49,7 @@ class SourceOptions:
     def _open_folder(self, path: Path, *, is_model_registered: bool) -> ImageFolder:
         from facechain.gan.existing_images.image_folder import open_image_folder
 
-        if self.choice.source is not None:
+        if self.choice.generator is not None:
             raise UsageError(
                 "--images cannot be combined with a generator", advice="use only one source of faces"
             )

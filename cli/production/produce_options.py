@@ -293,7 +293,6 @@ SECTIONS: Final = {
     "Generator": [
         "--device",
         "--first",
-        "--checkpoint",
         "--micro-batch",
         "--model-statement",
     ],

@@ -145,7 +145,7 @@ class _RecipeOptions:
     epilog=examples(
         "facechain train --data faces.zip --out run",
         "facechain train --data fairface/ --out run --preset portraits --from portraits",
-        "facechain train --data faces.zip --out run --preset ppsa-adapt --from embedded --dp-epsilon 10",
+        "facechain train --data faces.zip --out run --preset ppsa-adapt --from celeba-32 --dp-epsilon 10",
     ),
 )
 @path_option(
@@ -187,8 +187,8 @@ class _RecipeOptions:
     metavar="GENERATOR",
     type=PATH_OR_TEXT,
     multiple=True,
-    help="Start from trained weights: a generator file, a run folder, or a built-in generator (portraits, "
-    "or celeba-32, also called 'embedded'). If you pass several, their weights are averaged. "
+    help="Start from trained weights: a generator file, a run folder, or a built-in generator (portraits "
+    "or celeba-32). If you pass several, their weights are averaged. "
     "[default: random weights]",
 )
 @file_option(
@@ -561,7 +561,7 @@ def _check_weights(
     if are_needed and config.preset in FINE_TUNING_PRESETS and not config.start_sha256:
         raise click.UsageError(
             f"{config.preset} fine-tunes a trained generator. Specify one with --from RUN, or --from "
-            "embedded for the built-in one."
+            "celeba-32 for the built-in one."
         )
 
 

@@ -31,7 +31,6 @@ if TYPE_CHECKING:
         USUAL: ["--key", "--wait", "--note", "--claim"],
         "Regenerating": [
             "--generator",
-            "--checkpoint",
             "--seed",
             "--device",
             "--trustmark-models",

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.audit_one_image import image_look_up
-from facechain.cli.common.audit_one_image import run_audit as run_audit  # noqa: PLC0414 - a released name
 from facechain.cli.common.options import (
     LongNameOption,
     api_option,
@@ -76,7 +75,6 @@ if TYPE_CHECKING:
         "Regenerating": [
             "--no-regenerate",
             "--generator",
-            "--checkpoint",
             "--seed",
             "--device",
             "--trustmark-models",

@@ -66,8 +66,8 @@ class NextCommands:
     def _fetch_command(
         self, batch: RegisteredBatch, source: BatchSource | None, path: Path
     ) -> Command | None:
-        from facechain.client.auditing.data_set.label_comparison import ChainLabels
         from facechain.consensus.withhold_or_erase_requests import Publication
+        from facechain.media.dataset.chain_labels import ChainLabels
 
         if any(
             part.provenance.publication is not Publication.PUBLISHED or not part.seed for part in batch.parts

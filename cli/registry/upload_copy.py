@@ -11,7 +11,6 @@ from facechain.cli.common.questions import confirm_loss
 from facechain.cli.common.submit_image_batch import SubmissionTarget
 from facechain.cli.errors import ExitCode
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.base.node_requests import persistent_for
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy, upload_copy
 from facechain.media.files.image_finder import join_names
@@ -31,7 +30,7 @@ def upload_files(
         confirm_loss("Publish these files?", is_waived=yes or as_json or dry_run)
 
     async def upload(client: NodeApi) -> UploadedCopy:
-        client, outbox = persistent_for(client, target.timeout), target.outbox
+        client, outbox = client.persistent_for(target.timeout), target.outbox
         return await upload_copy(
             client, outbox, path, request, dry_run=dry_run, on_progress=progress, before_publishing=ask
         )

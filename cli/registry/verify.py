@@ -72,7 +72,7 @@ def _path_or_hash(context: click.Context, argument: click.Parameter, path: Path 
             "--headers",
             "--verbose",
         ],
-        "Regenerating": ["--generator", "--checkpoint", "--seed", "--device", "--trustmark-models"],
+        "Regenerating": ["--generator", "--seed", "--device", "--trustmark-models"],
         "Role proofs and detection results": ["--height", "--signer", "--trust"],
     },
     epilog=examples(

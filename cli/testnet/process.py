@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from facechain.system.processes import ENDED_STATES, START_TIME_FIELD, ProcessId, wait_for_end  # noqa: F401 - released under this path
+from facechain.system.processes import ProcessId
 from facechain.system.signals import INTERRUPTS
 
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])

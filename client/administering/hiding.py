@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, UnreachableError, UsageError
 from facechain.client.submitting.batch_parts import all_parts, registered_records
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.removals.shared_images import BATCHES_NAMED_MAX
-from facechain.client.submitting.statement_signing import status_if_held
 from facechain.media.dataset.given_up import given_up_marker
 
 if TYPE_CHECKING:

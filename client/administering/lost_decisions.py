@@ -14,14 +14,14 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import NotFoundError, RefusedError
+from facechain.client.base.errors import NotFoundError
 from facechain.client.base.responses import Fields
 from facechain.client.base.signed_statements import signed_pages
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sent_decisions import Change, SentDecision, SentDecisions
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox, drop_command
-from facechain.client.submitting.statement_signing import status_if_held
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import KeyRotate, Retract, RoleApproval, RoleProposal
@@ -120,9 +120,8 @@ async def _held(client: NodeApi, sent: Sequence[SentDecision], tip: int) -> set[
             continue
         if tip - status.height < counts[item.author] * BLOCKS_PER_REQUEST:
             listed.add(item.author)
-            with suppress(RefusedError):  # an old node cannot list them
-                async for page in signed_pages(client, item.author, status.height):
-                    held.update(row.hash("id") for row in page.objects("statements"))
+            async for page in signed_pages(client, item.author, status.height):
+                held.update(row.hash("id") for row in page.objects("statements"))
     return held
 
 

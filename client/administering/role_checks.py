@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from facechain.client.base.errors import NotFoundError, RefusedError
+from facechain.client.base.errors import RefusedError
 from facechain.client.base.responses import Proposals
 from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
@@ -177,8 +177,9 @@ async def check_quorum(
         _Change(item.action.label, item.subject, item.quorum) for item in proposed if item.role is Role.ADMIN
     ]
     own += [_Change.of(listed[item]) for item in approved if item in listed]
-    if not own or (checkpoints := await _checkpoints(client)) is None:
+    if not own:
         return []
+    checkpoints = await client.checkpoints()
     board = _Board(checkpoints.administrators, checkpoints.quorum)
     for item in listed.values():
         if item.counted >= proposals.quorum and item.id not in approved:
@@ -233,8 +234,8 @@ async def check_rotation(
                 f'once the rotation is in a block, set mining_key = "{names.new}" on each such node and restart it',
             )
         )
-    checkpoints = await _checkpoints(client)
-    if checkpoints is None or key not in checkpoints.administrators:
+    checkpoints = await client.checkpoints()
+    if key not in checkpoints.administrators:
         return warnings
     concern, is_harmful = _departure(checkpoints, key)
     if is_harmful and not force:
@@ -309,8 +310,9 @@ async def _consequences(
 
 
 async def _effect_on_proofs(client: NodeApi, role: str, key: bytes, *, is_revocation: bool) -> list[Concern]:
-    if role != Role.ADMIN.label or (checkpoints := await _checkpoints(client)) is None:
+    if role != Role.ADMIN.label:
         return []
+    checkpoints = await client.checkpoints()
     concern, is_harmful = _departure(checkpoints, key)
     is_leaving = is_revocation and key in checkpoints.administrators
     return [*([concern] if is_leaving and is_harmful else []), *_link_limit(checkpoints)]
@@ -363,13 +365,6 @@ async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None)
     command = revoke_stolen_command(key.hex(), "HEIGHT" if since is None else since)
     text = f"this revocation does not cover the {', or '.join(left)}"
     return [Concern(text, Step("if the key was stolen, run ", command))] if left else []
-
-
-async def _checkpoints(client: NodeApi) -> Checkpoints | None:
-    try:
-        return await client.checkpoints()
-    except NotFoundError:  # release 0.1.0 lacks this route
-        return None
 
 
 def _departure(checkpoints: Checkpoints, key: bytes) -> tuple[Concern, bool]:

@@ -138,29 +138,23 @@ class Checkpoints:
     """The node's block hash at each height that the client asked for. Heights above the tip are omitted."""
     content: Mapping[str, Any]
     links: LinkStatus | None = None
-    """The state of the checkpoint chain that auditors follow. None if the node runs release 0.5.0 or earlier."""
+    """The state of the checkpoint chain that auditors follow."""
     registrations: frozenset[int] = frozenset()
-    """The heights of the recent blocks above the checkpoint that register images. Nodes up to 0.6.0 report none."""
+    """The heights of the recent blocks above the checkpoint that register images."""
     other_votes: tuple[str, ...] = ()
-    """Unverified votes, in hex, for blocks that are not on the node's chain. Nodes up to 0.7.0 report none."""
+    """Unverified votes, in hex, for blocks that are not on the node's chain."""
     overdue: Overdue | None = None
-    """The oldest registration that has waited too long for a checkpoint.
-
-    None if no registration is overdue, or if the node runs release 0.7.0 or earlier.
-    """
+    """The oldest registration that has waited too long for a checkpoint. None if there is none."""
     removals: frozenset[int] = frozenset()
     """The heights of recent blocks above the checkpoint with a revocation, dispute, withdrawal or erasure."""
     disputes: Mapping[bytes, int] = field(default_factory=dict)
-    """For each compromised key whose revocation is not final, the height of that revocation.
-
-    Nodes up to 0.10.0 report neither these nor `removals`.
-    """
+    """For each compromised key whose revocation is not final, the height of that revocation."""
 
     @classmethod
     def of(cls, value: object) -> Self:
         fields = Fields.of("checkpoints", value)
         blocks = [EndorsedBlock.of(item) for item in fields.objects("blocks")]
-        disputes = () if fields.is_null("disputes") else fields.objects("disputes")
+        disputes = fields.objects("disputes")
         return cls(
             height=fields.number("height"),
             quorum=fields.number("quorum"),
@@ -171,12 +165,10 @@ class Checkpoints:
             chain={item.number("height"): item.hash("hash") for item in fields.objects("chain")},
             content=fields.content,
             links=LinkStatus.of(fields.content["links"]) if "links" in fields.content else None,
-            registrations=frozenset(
-                () if fields.is_null("registrations") else fields.numbers("registrations")
-            ),
-            other_votes=() if fields.is_null("other_votes") else tuple(map(str, fields.items("other_votes"))),
+            registrations=frozenset(fields.numbers("registrations")),
+            other_votes=tuple(map(str, fields.items("other_votes"))),
             overdue=None if fields.is_null("overdue") else Overdue.of(fields.content["overdue"]),
-            removals=frozenset(() if fields.is_null("removals") else fields.numbers("removals")),
+            removals=frozenset(fields.numbers("removals")),
             disputes={item.hash("key"): item.number("height") for item in disputes},
         )
 
@@ -241,8 +233,8 @@ class Checkpoints:
     def removal_heights(self) -> list[int]:
         """Return the heights to vote for so that revocations, withdrawals and erasures become final soon.
 
-        These never affect `registration_heights`, so witnesses that run release 0.10.0 or earlier can still
-        complete a quorum at those heights.
+        These never affect `registration_heights`, at which all witnesses must choose the same blocks to
+        complete a quorum.
         """
         ordered = sorted(self.removals)
         return ordered + [last + gap for last in ordered[-1:] for gap in RETRY_BLOCKS]

@@ -9,7 +9,7 @@ from facechain.consensus.base.short_repr import short_repr
 from facechain.media.dataset.title import safe_title
 
 from .links import batch_link
-from .low_level_client import NodeApi, needs_newer_node
+from .low_level_client import NodeApi, needs_full_node
 from .responses import Fields
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class ListedDataSet:
     height: int
     time_ms: int
     available_images: int | None = None
-    """The number of images in this node's zip archive. None if the node runs release 0.8.0 or earlier."""
+    """The number of images in this node's zip archive."""
     version: int | None = None
     """The batch's version number. None if the batch has no predecessor, file list or published model."""
     replaced_by: bytes | None = None
@@ -125,7 +125,7 @@ async def list_data_sets(client: NodeApi, words: str, *, before: int | None, lim
     """Return one page. Its links are made here, because a node behind a proxy may not know its address."""
     query = {"q": words, "limit": str(limit)} | ({} if before is None else {"before": str(before)})
     advice = f"ask another node, or open {client.api}/gallery in a browser"
-    with needs_newer_node(client.api, "list its data sets", advice=advice):
+    with needs_full_node(client.api, "list its data sets", advice=advice):
         page = Fields.of("data sets", await client.get("/v1/datasets", query))
     link = await batch_link(client, b"")
     return DataSetPage(

@@ -1,6 +1,6 @@
 """Reports an input file that cannot be read as a `UsageError` that is still the built-in error too.
 
-A program can therefore catch it with `except ClientError`, or with `except FileNotFoundError` as in earlier releases.
+A program can therefore catch it with `except ClientError`, or with `except FileNotFoundError`.
 """
 
 from collections.abc import Iterator

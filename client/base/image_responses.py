@@ -48,15 +48,14 @@ class PerceptualSearch:
     """
     scanned: int
     is_complete: bool
-    """Whether all registered images were searched. Older nodes search only the first 2 million."""
+    """Whether all registered images were searched."""
 
     @classmethod
     def of(cls, fields: Fields, look: bytes) -> Self:
         """Parse the response to a search for the perceptual hash `look`."""
-        older = fields.objects("older") if "older" in fields.content else ()  # earlier releases lack it
         matches = (
             PerceptualMatch.of(item)
-            for item in (*fields.objects("matches"), *older)
+            for item in (*fields.objects("matches"), *fields.objects("older"))
             if not Fields.of("claim", item.content.get("claim")).flag("pruned")
         )
         return cls(

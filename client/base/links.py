@@ -18,7 +18,6 @@ from facechain.system.command_lines import join_words
 
 from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, hash_fault, parse_hash, parse_short_id
-from .node_url import is_local_link as is_local_link  # noqa: PLC0414 - exported
 from .node_url import without_credentials
 from .responses import Fields
 
@@ -99,13 +98,15 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
 
 
 async def complete_pixel_hash(client: NodeApi, start: str) -> bytes | None:
-    """Return the registered pixel hash that begins with the digits `start`. Nodes up to release 0.10.0 find none.
+    """Return the registered pixel hash that begins with the digits `start`.
 
     Raises:
         UsageError: several images have this start.
     """
     answer = Fields.of("batch ids", await client.get("/v1/batch-ids", {"prefix": start}))
     listed = () if answer.is_null("pixel_hashes") else answer.hashes("pixel_hashes")
+    if not listed:  # an older node does not search pixel hashes
+        await client.check_version()
     found = {digest for digest in listed if digest.hex().startswith(start)}
     if len(found) > 1:
         raise UsageError(

@@ -86,20 +86,19 @@ class ImageStatus:
     """The state of the image's file on the nodes, such as published or erased.
 
     If the file was registered several times, the oldest registration determines the state. None if the hash
-    is not registered, or if the node runs release 0.2.0, which does not report the state.
+    is not registered.
     """
     file_author: bytes | None = None
     """The key that first registered the image's file."""
     attached_by: tuple[bytes, ...] = ()
     """Some of the batches for which the node serves this file as an attachment."""
     deciding_batch: bytes | None = None
-    """The batch whose registration decides the result. Nodes up to 0.10.0 report the oldest batch instead."""
+    """The batch whose registration decides the result."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
         """Parse one item of the list "images" in a response to `POST /v1/look-ups`."""
         file = None if fields.content.get("file") is None else Fields.of("file", fields.content["file"])
-        first = Fields.of("first", fields.content.get("first") or {})
         return cls(
             hash=fields.hash("hash"),
             result=fields.optional_text("result") or "cannot-tell",
@@ -108,5 +107,5 @@ class ImageStatus:
             file_state=None if file is None else _FILE_STATES.get(file.text("state")),
             file_author=None if file is None else file.hash("author"),
             attached_by=fields.hashes("attached_by") if "attached_by" in fields.content else (),
-            deciding_batch=fields.optional_hash("deciding_batch") or first.optional_hash("batch"),
+            deciding_batch=fields.optional_hash("deciding_batch"),
         )

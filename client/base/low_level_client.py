@@ -16,7 +16,13 @@ from urllib.parse import quote
 from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
 from .listing_responses import BatchImage, ImageStatus, RegisteredStep
-from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession, NotANode, retries_of
+from .node_requests import (
+    MAX_ANSWER_BYTES,
+    OCTETS,
+    STATUS_PATH,
+    NodeSession,
+    NotANode,
+)
 from .responses import (
     Account,
     AnswerError,
@@ -70,7 +76,9 @@ class NodeApi(NodeSession):
 
     async def status(self) -> NodeStatus:
         """Return the node's network, tip and synchronisation state."""
-        return NodeStatus.of(await self.get("/v1/status"))
+        answer = await self.get(STATUS_PATH)
+        self._note_version(answer)
+        return NodeStatus.of(answer)
 
     async def params(self) -> Params:
         """Return the network's parameters."""
@@ -227,9 +235,9 @@ class NodeApi(NodeSession):
     async def batch_ids(self, prefix: str) -> list[bytes]:
         """Return the batch, part and group ids that start with `prefix`, which must have at least 12 hex digits.
 
-        Raises RefusedError if the node runs release 0.6.0 or earlier.
+        Raises RefusedError if the node only checks images.
         """
-        with needs_newer_node(self.api, "complete a short id", advice="pass all 64 digits of the id"):
+        with needs_full_node(self.api, "complete a short id", advice="pass all 64 digits of the id"):
             answer = await self.get("/v1/batch-ids", {"prefix": prefix})
         ids = list(dict.fromkeys(Fields.of("batch ids", answer).hashes("ids")))
         if others := [found.hex() for found in ids if not found.hex().startswith(prefix.lower())]:
@@ -249,9 +257,7 @@ class NodeApi(NodeSession):
 
         Only file hashes are searched, whereas the `registrations` method also searches pixel hashes.
         """
-        found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
-        # Older nodes ignore the parameter `file_only`.
-        return tuple(item for item in found if item.file_hash in {file_hash, None})
+        return tuple(map(Registration.of, await self._claims(file_hash, {"file_only": "true"})))
 
     async def _claims(self, digest: bytes, query: dict[str, str] | None = None) -> list[Fields]:
         try:
@@ -353,7 +359,7 @@ class NodeApi(NodeSession):
         """Fetch the proof files of up to 64 image hashes in one request, one file for each registration.
 
         The result has one entry for each hash. An entry is None if the caller must request that hash's proofs
-        separately. If the node runs release 0.1.0, every entry is None.
+        separately. If the request is refused, for example by a proxy that allows only GET, every entry is None.
         """
         from facechain.consensus.base.encoding import as_bytes, as_list, unpack
 
@@ -403,7 +409,7 @@ class NodeApi(NodeSession):
 
         Each pair in `asked` is a perceptual hash and the number of bits by which a match may differ from it.
         A request has room for only two such limits, so the second pair's limit also applies to all later
-        pairs. An old node (version 0.1.0) accepts only one hash per request, so it is sent several requests.
+        pairs.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}
@@ -413,11 +419,7 @@ class NodeApi(NodeSession):
                 "also_distance": str(others[0][1]),
             }
         answer = Fields.of("looks", await self.get(f"/v1/looks/{first.hex()}", query))
-        found = PerceptualSearch.of(answer, first)
-        if "also" not in answer.content:
-            for item in others:
-                found = found.joined(await self.search_looks([item], limit=limit))
-        return found
+        return PerceptualSearch.of(answer, first)
 
     async def watermarked(self, code: bytes) -> tuple[Registration, ...]:
         """Return the registrations made under an 8-byte watermark code, oldest first.
@@ -439,8 +441,7 @@ class NodeApi(NodeSession):
 
         A file that the node does not have is returned as empty bytes. The list may end early, in which case
         you should request the rest again. An empty list means that the request was refused, for example by a
-        node that runs release 0.5.0 or earlier, or by a proxy that allows only GET. In that case, use
-        `image_object`.
+        proxy that allows only GET. In that case, use `image_object`.
         """
         try:
             return await self._download_files("/v1/objects", digests)
@@ -457,7 +458,7 @@ class NodeApi(NodeSession):
         """
         from facechain.node.wire.length_prefixed_files import split_cut_objects, split_objects
 
-        retries, download = retries_of(self), Download()
+        retries, download = self.retries(), Download()
         ask = partial(self._request, "POST", f"{path}/download", content_type=OCTETS, octets=True)
         while not download.has_advanced():
             try:
@@ -587,38 +588,25 @@ class NodeApi(NodeSession):
         query = {"offset": str(offset), "size": str(file.size_bytes)}
         await self._upload("PUT", f"/v1/objects/{file.digest.hex()}", data, query)
 
-    async def received_object_bytes(self, file: RecordedFile) -> int | None:
-        """Return how many bytes of an image file the node has received.
-
-        Return None if the node does not accept uploads in pieces, as in release 0.8.0 and earlier.
-        """
+    async def received_object_bytes(self, file: RecordedFile) -> int:
+        """Return how many bytes of an image file the node has received."""
         path, query = f"/v1/objects/{file.digest.hex()}", {"offset": "0", "size": str(file.size_bytes)}
-        try:
-            answer = await self._request("PUT", path, query=query, body=b"", content_type=OCTETS)
-        except NodeRefused as error:
-            if error.code in {"object-mismatch", "bad-request", "not-registered"}:
-                return None
-            raise
+        answer = await self._request("PUT", path, query=query, body=b"", content_type=OCTETS)
         return Fields.of("object", answer).number("received_bytes")
 
-    async def missing_objects(self, digests: Sequence[bytes]) -> frozenset[bytes] | None:
+    async def missing_objects(self, digests: Sequence[bytes]) -> frozenset[bytes]:
         """Return the hashes, from those given, of the image files that the node does not have.
 
-        Returns None if the node runs an old version that does not support this request.
+        Raises NotFoundError if the node stores no images.
         """
         from facechain.consensus.base.hashing import HASH_BYTES
 
         missing: set[bytes] = set()
         for start in range(0, len(digests), HASHES_PER_REQUEST):
             body = b"".join(digests[start : start + HASHES_PER_REQUEST])
-            try:
-                content: bytes = await self._request(
-                    "POST", "/v1/objects/missing", body=body, content_type=OCTETS, octets=True
-                )
-            except NodeRefused as error:
-                if error.code == "method-not-allowed":
-                    return None
-                raise
+            content: bytes = await self._request(
+                "POST", "/v1/objects/missing", body=body, content_type=OCTETS, octets=True
+            )
             missing.update(content[at : at + HASH_BYTES] for at in range(0, len(content), HASH_BYTES))
         return frozenset(missing)
 
@@ -633,20 +621,17 @@ class NodeApi(NodeSession):
 
         `references` maps each image's file hash to its thumbnail; see
         `media.matching.private_image_thumbnail.make_reference`. `key` must be the first key that registered the
-        images. Return how many of the thumbnails the node now has. The result is 0 if the node is too old to
-        store thumbnails (release 0.2.0 or earlier).
+        images. Return how many of the thumbnails the node now has.
         """
         from facechain.node.wire.thumbnail_upload_body import REFERENCES_MAX, sign_references
 
+        await self.check_version()
         items, held, network_id = list(references.items()), 0, (await self.status()).network_id
         for start in range(0, len(items), REFERENCES_MAX):
             some = dict(items[start : start + REFERENCES_MAX])
             # Sign in a thread, because a signing command may be slow.
             body = await asyncio.to_thread(sign_references, key, network_id, some)
-            try:
-                answer = await self._upload("POST", "/v1/references", body)
-            except NotFoundError:
-                return 0
+            answer = await self._upload("POST", "/v1/references", body)
             held += Fields.of("references", answer).number("held")
         return held
 
@@ -659,7 +644,7 @@ class NodeApi(NodeSession):
         return await self._download("/v1/proofs/checkpoints")
 
     async def checkpoint_descent(self, height: int) -> bytes:
-        """Download `checkpoint_proofs` plus a proof of the block at `height`, which nodes up to 0.10.0 omit."""
+        """Download `checkpoint_proofs` plus a proof of the block at `height`."""
         return await self._download("/v1/proofs/checkpoints", {"height": str(height)})
 
     async def header_proofs(self, first: int, limit: int) -> bytes:
@@ -687,12 +672,12 @@ class NodeApi(NodeSession):
 
 
 @contextmanager
-def needs_newer_node(api: str, task: str, *, advice: str) -> Iterator[None]:
+def needs_full_node(api: str, task: str, *, advice: str) -> Iterator[None]:
     """Turn the error for an unknown route into a RefusedError that names the cause."""
     try:
         yield
     except NotFoundError as error:
-        message = f"the node at {api} cannot {task}: it runs release 0.6.0 or earlier, or only checks images"
+        message = f"the node at {api} cannot {task}: it only checks images, or a proxy blocks the request"
         refusal = RefusedError(message, advice=advice)
         refusal.names_node = True
         raise refusal from error

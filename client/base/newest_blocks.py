@@ -20,22 +20,17 @@ async def newest_blocks(client: NodeApi, count: int) -> list[dict[str, Any]]:
         AnswerError: the response is not a list of blocks.
     """
     answer = Fields.of("blocks", await client.get("/v1/blocks", {"limit": str(count)}))
-    return [await _summary(client, fields) for fields in answer.objects("blocks")]
+    return [_summary(fields) for fields in answer.objects("blocks")]
 
 
-async def _summary(client: NodeApi, fields: Fields) -> dict[str, Any]:
-    block_hash = fields.hash("hash")
-    # The list of a node of release 0.9.0 or an earlier one has no nonces.
-    mined = (
-        Fields.of("block", (await client.block(block_hash)).content) if fields.is_null("nonce") else fields
-    )
+def _summary(fields: Fields) -> dict[str, Any]:
     return {
         **fields.content,
         **{name: fields.number(name) for name in ("height", "time_ms", "images")},
-        "hash": block_hash.hex(),
+        "hash": fields.hash("hash").hex(),
         "producer": fields.hash("producer").hex(),
         "pruned": fields.flag("pruned"),
-        "nonce": mined.number("nonce"),
+        "nonce": fields.number("nonce"),
     }
 
 

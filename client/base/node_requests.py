@@ -12,19 +12,19 @@ import time
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from copy import copy
-from functools import cached_property, partial
+from functools import partial
 from itertools import accumulate
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.consensus.base import bounded_json
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.node.wire.stall_limit import stall_limit
 
-from .connection_errors import START_THE_NODE as START_THE_NODE  # noqa: PLC0414 - exported
 from .connection_errors import CallerTimeout, ProxyBypassed, unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials
-from .responses import AnswerError
+from .node_version import NodeTooOld, is_supported
+from .responses import AnswerError, Fields
 from .retries import Download, LineState, RequestSize, Retries
 
 if TYPE_CHECKING:
@@ -60,9 +60,12 @@ GOT_BYTES: Final = 40
 """Number of bytes of an unexpected response body that an error message quotes."""
 LOCATION_CHARACTERS: Final = 200
 """How much of a redirect's target URL is quoted in the error."""
+STATUS_PATH: Final = "/v1/status"
 OCTETS: Final = "application/octet-stream"
 _READING_POSTS: Final = ("/detect", "/download", "/evidence", "/look-ups", "/byBinding", "/byContent")
 """The endings of the POST routes that change nothing."""
+_ADMIN_PATHS: Final = ("/v1/peers", "/v1/bans")
+"""The routes that manage peers. They store no user's data, and their token may not be allowed to read the status."""
 
 _OK, _UNAUTHORIZED, _NOT_FOUND, _TOO_MANY, _UNAVAILABLE = 200, 401, 404, 429, 503
 _PROXY_CODES: Final = {
@@ -72,8 +75,6 @@ _PROXY_CODES: Final = {
     **dict.fromkeys((502, _UNAVAILABLE, 504), "bad-gateway"),
 }
 """The error code for each HTTP status that a reverse proxy may send instead of the node's response."""
-
-SessionT = TypeVar("SessionT", bound="NodeSession")
 
 
 class NodeRefused(RefusedError):
@@ -172,16 +173,40 @@ class NodeSession:
 
     def persistent_for(self, seconds: float) -> Self:
         """Return a `persistent` view that waits less than `seconds` in total between the retries of one request."""
-        return persistent_for(self, seconds)
+        view, count = self.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
+        view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - a copy of this object
+        return view
 
     def retries(self) -> Retries:
         """Return a new retry budget for one transfer. Only a persistent session allows retries."""
-        return retries_of(self)
+        return Retries(self._line, self._drop_delays_seconds)
 
-    @cached_property
+    @property
     def upload_size(self) -> RequestSize:
         """The number of bytes to send in one upload request. It adapts to the speed of the connection."""
-        return line_of(self).upload_size
+        return self._line.upload_size
+
+    async def check_version(self) -> None:
+        """Raise a ClientError if the node is older than release 0.15.0. Statements and files are sent only after this check."""
+        if not self._line.is_supported:
+            version = self._note_version(await self.get(STATUS_PATH))
+            if not self._line.is_supported:
+                raise NodeTooOld(self.api, version)
+
+    def _note_version(self, status: object) -> object:
+        """Remember whether the node that sent this status is supported, and return its version."""
+        version = Fields.of("status", status).content.get("version")
+        self._line.is_supported = is_supported(version)
+        return version
+
+    async def _blame_version(self) -> None:
+        """Raise NodeTooOld if that explains why the node lacks a route."""
+        try:
+            await self.check_version()
+        except NodeTooOld:
+            raise
+        except ClientError:  # a node that only checks images has no status
+            return
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
         """Send a GET request and return the parsed JSON response. Raise a ClientError on failure."""
@@ -245,15 +270,19 @@ class NodeSession:
         a connection failure. A caller that handles such failures itself sets `is_repeated` to False. Any
         session, persistent or not, resumes an interrupted GET that has made progress.
         """
+        if not (is_read(method, path) or path.startswith(_ADMIN_PATHS)):
+            await self.check_version()
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock, download = asyncio.get_running_loop().time, download or Download()
-        started, retries = clock(), retries_of(self)
+        started, retries = clock(), self.retries()
         send = partial(self._send, method, path, media, query=query, body=body, content_type=content_type)
         while True:
             try:
                 content = await self._exchange(request, send, download)
                 return content if octets else read_answer(request, _OK, {}, content)
             except ClientError as error:
+                if error.code == "no-such-path" and path != STATUS_PATH:
+                    await self._blame_version()
                 if method == "GET" and self._request_seconds is None and download.has_advanced():
                     retries = Retries(self._line, DROP_DELAYS_SECONDS)
                 if error.code == "proxy-bypassed" or await self._waited_as_told(error, clock() - started):
@@ -383,25 +412,9 @@ class NodeSession:
             raise unreachable(self.api, error, was_reached=self._line.was_reached) from error
 
 
-# A subclass of `NodeApi` may use the public names that were added after it was written for something else. The library
-# therefore calls the next three functions, and not the methods that return the same.
-
-
-def persistent_for(session: SessionT, seconds: float) -> SessionT:
-    """Return a `persistent` view of a session, whose pauses for one request add up to less than `seconds`."""
-    view, count = session.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
-    view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - this module's own class
-    return view
-
-
-def retries_of(session: NodeSession) -> Retries:
-    """Return a new retry budget for one transfer. Only a persistent session allows retries."""
-    return Retries(line_of(session), session._drop_delays_seconds)  # noqa: SLF001 - this module's own class
-
-
-def line_of(session: NodeSession) -> LineState:
-    """Return the connection state that all requests of a session share."""
-    return session._line  # noqa: SLF001 - this module's own class
+def note_answered(session: NodeSession) -> None:
+    """Tell a session that its node has already answered in another session."""
+    session._line.has_answered = True  # noqa: SLF001 - this module's own class
 
 
 def read_without_token(session: NodeSession) -> None:

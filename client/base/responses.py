@@ -203,7 +203,7 @@ class Account:
     Statements that are still waiting in the node's mempool are taken into account.
     """
     quota: DailyQuota | None = None
-    """The key's remaining daily quota. None if the network has none, or the node runs release 0.8.0 or earlier."""
+    """The key's remaining daily quota. None if the network has none."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -287,7 +287,7 @@ class Proposal:
     is_void: bool = False
     """Whether a later decision on the same role of the key has voided the proposal. Needs protocol version 3."""
     proposer: bytes | None = None
-    """The key that signed the proposal. None if the node has release 0.6.0 or an earlier one."""
+    """The key that signed the proposal."""
     counted: int = 0
     """How many of the approvals count. Those of former administrators do not."""
     is_disputed: bool = False

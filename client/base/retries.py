@@ -40,6 +40,8 @@ class LineState:
         """Whether any server has answered at the address, be it the node or a proxy in front of it."""
         self.has_answered = False
         """Whether the node itself, not a proxy, has answered. It is reset when a transfer stops retrying."""
+        self.is_supported = False
+        """Whether the node has reported a version that this client supports."""
 
 
 class Retries:
@@ -126,8 +128,8 @@ class Download:
     def on_response(self, status: int, headers: Mapping[str, str]) -> None:
         """Prepare to receive the body of a successful response.
 
-        The bytes received earlier are discarded if the server sends the whole body again. That happens if the
-        node runs an older release, or if the resource has changed.
+        The bytes received earlier are discarded if the server sends the whole body again. That happens if a
+        proxy ignores ranges, or if the resource has changed.
         """
         if status != HTTPStatus.PARTIAL_CONTENT:
             self.content.clear()

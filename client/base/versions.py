@@ -33,7 +33,7 @@ class NewerVersion:
 
 
 async def versions_of(client: NodeApi, batch: bytes) -> Fields:
-    """Return the versions of a mined batch. Raises NotFoundError if the node runs release 0.8.0 or older."""
+    """Return the versions of a mined batch."""
     return Fields.of("versions", await client.get(f"/v1/batches/{batch.hex()}/versions"))
 
 

@@ -436,7 +436,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
 def _check_not_emptied(source: Source) -> None:
     """Raise BatchRejected if a produced folder's records file and manifest are both empty.
 
-    A power cut can cause this, because releases up to 0.8.0 did not sync the folder to disk.
+    A power cut can cause this, if the folder was not synced to disk.
     """
     files = {RECORDS_FILE: RECORD_BYTES * IMAGES_MAX, MANIFEST_FILE: MANIFEST_BYTES_MAX}
     if all(name in source.names and not source.read(name, max_bytes=most) for name, most in files.items()):

@@ -16,7 +16,6 @@ from typing import Final
 
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.system.files.file_sources import FolderSource, Source
-from facechain.system.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
 from facechain.system.workers.python_process import worker_program
 from facechain.system.workers.worker_calls import SINGLE_THREADED
 from facechain.system.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve

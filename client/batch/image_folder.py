@@ -17,23 +17,16 @@ from facechain.media.dataset.image_groups import group_images
 from facechain.media.files.image_finder import split_images
 from facechain.media.files.listed_paths import paths_matching
 from facechain.media.files.nested_archives import NestedSource
-from facechain.media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
 from facechain.system.command_lines import join_words
 from facechain.system.files.file_sources import COPY_WITHOUT_LINKS, LINK, Source
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
-from .image_list_as_folder import ListedImages
 from .parallel_hashing import Progress, examine_each
 
 SKIPPED: Final = "to leave them out, add --skip-damaged"
 REASONS_MAX: Final = 5
 """The maximum number of invalid images that an error names, and of patterns that it suggests."""
-OPTIONAL_SUFFIXES: Final = tuple(IMAGE_SUFFIXES - SUFFIXES)
-"""The file extensions of GIF and APNG images. Damaged files of these types are skipped without failing the batch.
-
-Release 0.2.0 ignored such files, and folders that it accepted must still be accepted.
-"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,24 +66,19 @@ def read_images_of(
 
     `beside` names metadata files that the caller reads itself, so they are not reported as left out.
 
-    If all invalid images have one of the `OPTIONAL_SUFFIXES`, they are skipped even without `skip_damaged`.
-    This does not apply if the user listed the images one by one.
-
     Raises:
-        BatchRejected: there is no valid image, or some images are invalid and cannot be skipped. The
+        BatchRejected: there is no valid image, or some images are invalid and `skip_damaged` is not set. The
             error names the first invalid images.
     """
     chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
     images: list[ImageFacts] = []
     damaged: list[BatchRejected] = []
-    may_skip = not isinstance(source, ListedImages)
-    for name, found in zip(chosen, examine_each(path, source, chosen, on_progress), strict=True):
+    for found in examine_each(path, source, chosen, on_progress):
         if isinstance(found, BatchRejected):
             damaged.append(found)
-            may_skip = may_skip and name.lower().endswith(OPTIONAL_SUFFIXES)
         else:
             images.append(found)
-    if damaged and not ((skip_damaged or may_skip) and images):
+    if damaged and not (skip_damaged and images):
         valid = {image.name for image in images}
         patterns = (
             _patterns_for([name for name in chosen if name not in valid], chosen) if path.is_dir() else []

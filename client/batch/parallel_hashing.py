@@ -21,10 +21,11 @@ from facechain.media.formats.identification import PNG
 from facechain.media.pixels.png_batch_decoder import MANY_SIDE_PIXELS_MAX
 from facechain.system.files.file_sources import FolderSource, Source
 from facechain.system.resources import usable_cores
+from facechain.system.workers.python_process import can_start
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
-from .hashing_worker_process import HashingWorker, can_start, has_metadata_facts
+from .hashing_worker_process import HashingWorker, has_metadata_facts
 from .sharded_folder import ShardedFolder
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"

@@ -56,7 +56,7 @@ def holds_fetched(folder: Path, registration: FolderRegistration) -> bool:
     named = read_registration(folder)
     if named is None or is_produced_folder(folder):
         return False
-    # Release 0.8.0 names a version by its group.
+    # Some fetched folders name a version by its group.
     is_same = named.batch == registration.batch or named.parts == registration.parts
     return is_same and named.network_id == registration.network_id
 

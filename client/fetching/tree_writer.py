@@ -4,7 +4,7 @@ The folder may hold the user's only copies. Nothing is written through a symboli
 a name that is in use, however the file system compares names.
 
 A file is repaired or deleted only if `fetch` wrote it here and it is unchanged since. The module
-`written_files` records those files. Release 0.9.0 marked them with a special modification time instead, which
+`written_files` records those files. Folders without that record mark them with a special modification time instead, which
 is still recognised.
 """
 
@@ -76,7 +76,7 @@ class TreeWriter:
 
     @cached_property
     def _mark_of_release_0_9_ns(self) -> int:
-        """The modification time with which release 0.9.0 marked the files that `fetch` wrote.
+        """The modification time that marks the files which `fetch` wrote, in a folder without a record of them.
 
         The time is an odd second that depends on the root's inode. Unzipped files lack it because zip stores
         only even seconds, and copied files because a copy of the folder has another inode.

@@ -24,15 +24,16 @@ from facechain.client.submitting.checks.withdrawn_models import (
     known_stages,
     named_stages,
 )
-from facechain.client.submitting.outbox.sequence_numbers import next_sequence
+from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 from facechain.client.submitting.outbox.store import Draft, Outbox
-from facechain.client.submitting.statement_signing import sign_now, status_if_held
+from facechain.client.submitting.statement_signing import sign_now
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.statement import Statement
 
 from .batch_drafts import draft_of, keep_in_outbox
-from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch
+from .queue import BatchKey, ImageQueue, PendingBatch
+from .watermark_counter import RUN_NUMBERS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -33,7 +33,8 @@ from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
 from facechain.client.base.node_url import DATA_DIR_VARIABLE
 from facechain.client.submitting.key_rotation_lookup import successors
-from facechain.client.submitting.statement_signing import Author, status_if_held
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
+from facechain.client.submitting.statement_signing import Author
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import Publication

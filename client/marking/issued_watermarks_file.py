@@ -6,7 +6,7 @@ the first code and the last.
 
     outbox/marking/KEY/watermarks    the codes that were issued
     outbox/marking/KEY/composites    those of images that are only partly AI-generated, one code in each range
-    outbox/marking/KEY/classified    those for which `composites` is complete; releases up to 0.4.0 did not write it
+    outbox/marking/KEY/classified    those for which `composites` is complete; it may be missing
 """
 
 from __future__ import annotations

@@ -19,9 +19,9 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.base.low_level_client import POLL_SECONDS
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.pending_erasures import PendingErasures, WaitingImage
-from facechain.client.submitting.statement_signing import status_if_held
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.repair_advice import command_in

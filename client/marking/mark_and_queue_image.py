@@ -46,7 +46,7 @@ class MarkRequest:
     def identity(self, size: tuple[int, int]) -> str:
         """Return the text that must be equal in a retry of this request, for an image of this size.
 
-        Saved results are encrypted under this text, so its form is fixed, and is the one that release 0.4.0 used.
+        Saved results are encrypted under this text, so its form is fixed.
         A later option is appended only if it differs from its default.
         """
         model, options = self.model, "None"

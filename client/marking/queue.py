@@ -35,10 +35,8 @@ from facechain.system.files.locks import file_lock
 from facechain.system.fork_barrier import lock_that_delays_forks
 
 from .idempotency_cache import forget_old_results
-from .queue_schema import VERSION as VERSION  # noqa: PLC0414 - exported
 from .queue_schema import prepare_database
-from .watermark_counter import RUN_NUMBERS as RUN_NUMBERS  # noqa: PLC0414 - exported
-from .watermark_counter import WatermarkCounter
+from .watermark_counter import RUN_NUMBERS, WatermarkCounter
 
 DATABASE: Final = "queue.sqlite"
 LOCK_RETRY_SECONDS: Final = 0.25

@@ -32,9 +32,10 @@ from facechain.client.base.node_requests import NodeBusy, NodeRefused
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.client.submitting.outbox.archive import archive_marked
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox, shared_outbox
 from facechain.client.submitting.removals.pending_erasures import PendingErasures
-from facechain.client.submitting.statement_signing import check_network, status_if_held
+from facechain.client.submitting.statement_signing import check_network
 from facechain.client.submitting.submitter import Submitter
 from facechain.client.submitting.upkeep.lost_batches import batch_height, reopen_lost
 from facechain.client.submitting.uploads.pieces import image_in_pieces
@@ -406,9 +407,7 @@ class QueueSender:
                 continue
             try:
                 if is_published:
-                    file = contents.popitem()
-                    if not await image_in_pieces(self._api, *file):
-                        await self._api.put_object(*file)
+                    await image_in_pieces(self._api, *contents.popitem())
                 elif self._key.store_references is None:
                     await self._api.put_references(self._key.open(), contents)
                 else:

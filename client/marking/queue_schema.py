@@ -42,7 +42,7 @@ CREATE TABLE IF NOT EXISTS results (
 );
 CREATE INDEX IF NOT EXISTS results_by_time ON results (time_ms);
 """
-"""SQL that creates the tables which were added after release 0.3.0.
+"""SQL that creates the tables which a stored queue may lack.
 
 That release ignores these tables, so the database's version number did not have to change.
 """

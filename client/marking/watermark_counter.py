@@ -60,7 +60,9 @@ class WatermarkCounter:
         This affects all processes that share the database.
         """
         seed, free = db.execute("SELECT seed, free FROM counter").fetchone()
-        if seed is not None and free and not (self._folder / FILE).exists():  # release 0.3.0 kept no record
+        if (
+            seed is not None and free and not (self._folder / FILE).exists()
+        ):  # a queue may have a seed but no record
             record_codes(self._folder, seed, range(free))
         db.execute("UPDATE counter SET seed = NULL")
         db.execute("DELETE FROM runs")

@@ -31,7 +31,7 @@ async def registered_parts(client: NodeApi, group: bytes) -> tuple[bytes, ...]:
 
 
 async def author_of_pruned(client: NodeApi, batch: bytes) -> str | None:
-    """Return the key, in hex, that signed a part that the node has pruned. Nodes up to release 0.10.0 do not tell."""
+    """Return the key, in hex, that signed a part that the node has pruned."""
     with suppress(NotFoundError):
         answer = await client.get(f"/v1/statements/{batch.hex()}/withdrawals")
         return Fields.of("withdrawals", answer).optional_text("author")

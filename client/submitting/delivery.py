@@ -16,7 +16,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.client.base.final_blocks import FinalBlocksLost
 from facechain.client.base.links import batch_link
-from facechain.client.base.node_requests import NodeRefused, persistent_for
+from facechain.client.base.node_requests import NodeRefused
 from facechain.client.submitting.checks.daily_quota import quota_warnings
 from facechain.client.submitting.checks.fixed_details import (
     TitleFixedError,
@@ -25,9 +25,7 @@ from facechain.client.submitting.checks.fixed_details import (
 )
 from facechain.client.submitting.outbox.store import RESUME_COMMAND
 from facechain.client.submitting.publication import (
-    OLD_NODE_PUBLISHES,
     already_public_warnings,
-    predates_erasure,
 )
 from facechain.client.submitting.removals.shared_images import removed_images
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
@@ -37,7 +35,6 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.folder_listing import counted_images
 
 from .batch_parts import registered_parts
-from .batch_splitting import Part
 from .batch_upload import BatchUpload
 from .folder_registration import note_registration
 from .key_rotation_lookup import NO_ROLE, advice_without_role
@@ -50,9 +47,8 @@ from .statement_sender import StatementSender
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+    from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.consensus.params import Genesis
 
 POLL_SECONDS: Final = 0.25
 
@@ -73,11 +69,6 @@ Progress = Callable[[str, int, int], None]
 
 class BatchDelivery:
     """Sends one batch of images to a node and tracks its progress. The batch is already saved on disk (the outbox)."""
-
-    # `run` sets these for subclasses, once the node has answered.
-    draft: Draft
-    genesis: Genesis
-    parts: tuple[Part, ...]
 
     def __init__(
         self,
@@ -100,7 +91,7 @@ class BatchDelivery:
         last submission. `lineage` is a public key followed by the keys that were rotated to it. If the
         batch's author is among them, the first of them signs, and statements by any of them are reused.
         """
-        self._client = persistent_for(client, timeout_seconds)
+        self._client = client.persistent_for(timeout_seconds)
         self._outbox = outbox
         self._saved = batch
         self._open_key = open_key
@@ -122,10 +113,10 @@ class BatchDelivery:
             ClientError: the node is unreachable or refuses, or the timeout expired. The attribute `receipt`
                 then says which statements are missing.
         """
+        await self._client.check_version()
         batch, warnings = await self._check(
             await prepare_batch(self._client, self._outbox, self._saved, self._lineage)
         )
-        self.draft, self.genesis, self.parts = batch.draft, batch.genesis, batch.parts
         sender = StatementSender(self._client, batch, self._open_key, self._timeout_seconds, pause)
         sender.progress.warnings += warnings
         upload = BatchUpload(
@@ -182,10 +173,7 @@ class BatchDelivery:
         if chosen is Publication.PUBLISHED:
             return []
         warnings = [] if self._folder is None else await already_public_warnings(client, self._folder, chosen)
-        warnings = warnings or await more_public_batch(client, batch.keys, batch.draft, batch.parts)
-        if chosen is Publication.UNPUBLISHED and predates_erasure(await client.status()):
-            warnings.append(OLD_NODE_PUBLISHES)
-        return warnings
+        return warnings or await more_public_batch(client, batch.keys, batch.draft, batch.parts)
 
     async def _send_statements(self, sender: StatementSender) -> None:
         """Send what the node lacks, and then ask for the batch's link and its author's name, which may fail."""

@@ -8,10 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.client.base.errors import CheckFailedError
-from facechain.client.base.node_requests import persistent_for
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
-
-from .statement_signing import status_if_held
 
 if TYPE_CHECKING:
     from facechain.client.base.checkpoint_status import Checkpoints, Overdue
@@ -49,7 +47,7 @@ async def wait_until_final(
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
     """
     clock = asyncio.get_running_loop().time
-    client = persistent_for(client, timeout_seconds)
+    client = client.persistent_for(timeout_seconds)
     started, waiting = clock(), list(statements)
     deadline = started + timeout_seconds
     if all_blocks:
@@ -101,8 +99,6 @@ async def _regular_vote_height(
 
 def _last_registration(checkpoints: Checkpoints) -> int:
     """Return a height above which the chain has no registration that is not final."""
-    if "registrations" not in checkpoints.content:  # release 0.6.0 or an earlier one
-        return checkpoints.height
     return max(checkpoints.registrations, default=checkpoints.height - REPORTED_BLOCKS)
 
 

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.client.base.errors import NotFoundError, RefusedError
 from facechain.client.submitting.batch_parts import stage_details
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.files.image_finder import join_names
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.base.responses import NodeStatus
     from facechain.client.batch.batch_reader import BatchFolder
 
 ALREADY_PUBLIC: Final = {
@@ -21,15 +19,6 @@ ALREADY_PUBLIC: Final = {
     ),
     Publication.UNPUBLISHED: "the perceptual hashes are already public, and this submission does not change that: {names}",
 }
-OLD_NODE_PUBLISHES: Final = (
-    "the node runs a release that does not support unpublished batches. No files are sent to the node, but until "
-    "it is upgraded it will accept and serve these files if someone with an API token uploads them"
-)
-
-
-def predates_erasure(status: NodeStatus) -> bool:
-    """Return whether a node runs a release (0.2.0 or earlier) that ignores unpublished batches and erasures."""
-    return "uploads" not in status.content
 
 
 async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
@@ -38,11 +27,8 @@ async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: 
     `chosen` says how much the author wants to publish. An earlier registration may have published an image's
     file or its perceptual hash, and a new one cannot undo that.
     """
-    try:
-        found = await client.find(list(folder.records.pixel_hashes()))
-        files = await client.find(list(folder.records.file_hashes()))
-    except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
-        return []
+    found = await client.find(list(folder.records.pixel_hashes()))
+    files = await client.find(list(folder.records.file_hashes()))
     shown = {
         FileState.PUBLISHED: Publication.PUBLISHED,
         FileState.UNPUBLISHED: Publication.UNPUBLISHED,

@@ -10,6 +10,7 @@ nodes do not count it as equivocation.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -19,8 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UnreachableError
-from facechain.client.base.loggers import client_logger
-from facechain.client.base.node_requests import NodeRefused, persistent_for
+from facechain.client.base.node_requests import NodeRefused
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
     next_sequence,
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from .receipts import SubmissionReceipt
 
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 GAP_MAX: Final = 10_000
 """The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""
@@ -107,7 +107,7 @@ async def resume_batches(
     key, pass its public key as `signer`. That key then also signs the batches of earlier keys that were rotated to
     it. `author` has the same effect as `signer`, and also skips the batches of all other keys.
     """
-    client, outbox = persistent_for(submitter.client, submitter.timeout_seconds), submitter.outbox
+    client, outbox = submitter.client.persistent_for(submitter.timeout_seconds), submitter.outbox
     warn = submitter.on_warning or _log.warning
     damaged = await in_thread(outbox.damaged)
     outbox = _Without(outbox, damaged)

@@ -20,7 +20,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError
 from facechain.client.base.failures import is_line_failure
 from facechain.client.base.final_blocks import check_final_blocks
-from facechain.client.base.node_requests import NodeRefused, retries_of
+from facechain.client.base.node_requests import NodeRefused
 from facechain.client.base.responses import Receipt
 from facechain.client.submitting.checks.private_digest import digest_warnings, signed_digest_warning
 from facechain.client.submitting.checks.withdrawn_models import (
@@ -166,7 +166,7 @@ class StatementSender:
         network, author = self.batch.genesis.network_id, self.batch.keys[0]
         saved = stage.payload(ids)
         payload = replace(saved, details=publishable_details(saved.details, self.batch.draft.stages))
-        # The two differ if an earlier release saved a plain digest of real faces. What it has signed is still reused.
+        # The two differ if the saved batch has a plain digest of real faces. What is already signed is still reused.
         encoded, forms = payload.encode(), (saved.encode(), payload.encode())
         kept = self.batch.saved.statement(item.slot)
         # A registered batch keeps its stages, even if the outbox has since forgotten or replaced them.
@@ -366,7 +366,7 @@ class StatementSender:
 
     async def _send(self, statement: Statement) -> StatementStatus:
         """Submit a statement. Repeat it after `Retry-After` until the deadline, and in pieces after a drop."""
-        retries, submit = retries_of(self._client), self._client.submit
+        retries, submit = self._client.retries(), self._client.submit
         while True:
             try:
                 return await submit(statement)

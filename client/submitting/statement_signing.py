@@ -16,7 +16,6 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import RefusedError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence, signing_lock
-from facechain.client.submitting.outbox.sequence_numbers import status_if_held as status_if_held  # noqa: PLC0414 - exported
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import sign_statement
 
@@ -42,7 +41,9 @@ class Author:
 
     async def greet(self, client: NodeApi) -> NodeStatus:
         """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
-        return await check_network(client, self.network_id)
+        status = await check_network(client, self.network_id)
+        await client.check_version()
+        return status
 
     async def say(
         self, client: NodeApi, kind: Kind, payload: AnyPayload, *, wait: int, timeout: float

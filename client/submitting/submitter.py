@@ -6,6 +6,7 @@ producer and the Python client all call `Submitter.send`, from which the whole o
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -14,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from facechain.client.base.asyncio_bridge import ResultT, in_thread
 from facechain.client.base.errors import ClientError, UnreachableError, UsageError
-from facechain.client.base.loggers import client_logger
 from facechain.client.submitting.checks.fixed_details import (
     TitleFixedError,
     check_reused_terms,
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
     from .receipts import SubmissionReceipt
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 
 class RunBlocking(Protocol):
@@ -266,7 +266,7 @@ def _discard(batch: OutboxBatch) -> None:
 def _models(draft: Draft) -> set[tuple[object, ...]]:
     """Return a summary of how a batch's images were made, to check that two submissions name the same model.
 
-    The flag for partly AI-generated images is left out, because earlier releases did not record it.
+    The flag for partly AI-generated images is left out, because some stored batches lack it.
     """
     return {
         (

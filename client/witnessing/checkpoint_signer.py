@@ -19,6 +19,7 @@ and the blocks that those made final are then given up.
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from contextlib import suppress
 from itertools import islice, takewhile
@@ -28,7 +29,6 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.client.base.errors import CheckFailedError, RefusedError, UsageError
 from facechain.client.base.final_blocks import check_final_blocks
-from facechain.client.base.loggers import client_logger
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.base.signed_statements import signed_pages
 from facechain.client.submitting.outbox.sequence_numbers import (
@@ -69,7 +69,7 @@ If it has more votes than that above the block, and the block is not final yet, 
 MINED_POLL_SECONDS: Final = 0.5
 """Pause between searches for a vote that waits for a block, and whose id is unknown."""
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 
 class Contradiction(RefusedError):

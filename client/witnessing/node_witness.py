@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.client.base.asyncio_bridge import LoopThread, in_thread
 from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN
 from facechain.client.base.errors import UsageError
-from facechain.client.base.loggers import client_logger
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.confusable_key_names import note_with_key_name
 from facechain.client.submitting.outbox.store import Outbox
@@ -39,7 +38,7 @@ if TYPE_CHECKING:
 RESTART_SECONDS: Final = 5.0
 """The delay before the witness starts again after a failure of its own, such as a full disk."""
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 
 class NodeWitness:

@@ -23,7 +23,6 @@ from facechain.system.command_lines import join_words
 UNKNOWN_DATA: Final = "FACES"
 """Stands for the real faces in a command, where their path is not known. A run does not record it."""
 OUTSIDE_OF_EPSILON: Final = "a privacy report and the release filter's threshold are registered with a batch, although ε does not cover them"
-_RESERVED_NAMES: Final = frozenset({*BUILT_IN, "embedded"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +108,7 @@ def command(*words: object) -> Command:
 
 def generator_argument(folder: Path) -> str:
     """Return a generator's path as an argument, with `./` if it is also the name of a built-in generator."""
-    return f"./{folder}" if str(folder) in _RESERVED_NAMES else _path_argument(folder)
+    return f"./{folder}" if str(folder) in BUILT_IN else _path_argument(folder)
 
 
 def _path_argument(path: Path) -> str:

@@ -22,7 +22,6 @@ from facechain.gan.data.training_files import DATASET_FILE, LIST_FILE, count_tra
 from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.load_generator import (
     BUILT_IN,
-    DEFAULT_GENERATOR,
     built_in_ancestor,
     file_digest,
     run_folder,
@@ -45,7 +44,6 @@ from facechain.media.dataset.layout import STAGE_FILE
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 
-EMBEDDED = "embedded"
 ANCESTOR_FILE = "ancestor.json"
 ANCESTOR_FORMAT = "facechain-ancestor-1"
 
@@ -173,7 +171,7 @@ def _is_of_run(generator: LoadedGenerator, run: Path) -> bool:
 def open_start(*names: str) -> StartingWeights:
     """Load starting weights. If several names are given, the weights of their generators are averaged.
 
-    Each name is a generator file, a run folder, or the name of a built-in generator. `embedded` means `celeba-32`.
+    Each name is a generator file, a run folder, or the name of a built-in generator.
 
     Raises:
         CheckpointError: the weights are missing or damaged.
@@ -233,7 +231,7 @@ def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:
 
 
 def _open(name: str) -> StartingWeights:
-    path = BUILT_IN[DEFAULT_GENERATOR] if name == EMBEDDED else Path(name)
+    path = Path(name)
     if not path.exists():  # a file or folder of the user goes before a built-in name
         path = BUILT_IN.get(name, path)
     newest = newest_state(path) if path.is_dir() else None

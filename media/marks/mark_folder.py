@@ -12,12 +12,11 @@ import secrets
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
-from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import CertificateError, MarkError, SigningError
+from facechain.media.errors import MarkError
 from facechain.media.files.file_origin import (
     ANONYMIZATION_FILE,
     ORIGIN_RECORD,
@@ -29,7 +28,6 @@ from facechain.media.files.file_origin import (
 )
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
-from facechain.media.formats.identification import SUFFIXES
 from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
     NUMBERING_FILE,
@@ -40,7 +38,6 @@ from facechain.system.files.atomic_write import write_file
 from facechain.system.files.file_names import ORIGIN_FILE
 from facechain.system.files.file_sources import read_path
 from facechain.system.files.synced import make_folders
-from facechain.system.files.zip_archive import is_archive_name
 
 from .marker import Marker
 from .refuse_anonymized_images import anonymized_image_error
@@ -69,11 +66,6 @@ class FailedFile:
 
     source: str
     error: Exception
-    is_optional: bool = False
-    """True if `facechain mark` reports this failure only as a warning.
-
-    That applies to files found inside a folder that release 0.2.0 skipped, such as zip archives and GIFs.
-    """
 
 
 @short_repr("files", "failed")
@@ -128,24 +120,9 @@ def mark_files(
             except Exception as error:
                 if not callable(getattr(error, "diagnostics", None)):
                     raise
-                failed.append(
-                    FailedFile(source=image.name, error=error, is_optional=_is_optional(image, error))
-                )
+                failed.append(FailedFile(source=image.name, error=error))
         output.sync()
     return MarkReport(files=tuple(files), failed=tuple(failed))
-
-
-def _is_optional(image: FoundImage, error: Exception) -> bool:
-    """Return whether a failure deserves only a warning, because release 0.2.0 would have skipped the file.
-
-    In a folder, that release took only the files with the suffix of a still image, and opened no archives.
-    """
-    if isinstance(error, SigningError | CertificateError) or not image.given.is_dir():
-        return False
-    inside = PurePosixPath(image.inside)
-    is_packed = any(is_archive_name(up.name) and (image.given / up).is_file() for up in inside.parents)
-    is_bad_input = getattr(error, "exit_code", ExitCode.USAGE) == ExitCode.USAGE
-    return is_bad_input and (is_packed or inside.suffix.lower() not in SUFFIXES)
 
 
 class _MarkedFolder(ResultFolder):

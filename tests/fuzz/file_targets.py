@@ -16,7 +16,6 @@ from typing import Any, Final
 
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from facechain.cli.testnet.control_nodes import _run_file
-from facechain.cli.testnet.process import ProcessId
 from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord
 from facechain.client.auditing.image.image_reading import open_image
 from facechain.client.base.node_requests import read_answer
@@ -46,6 +45,7 @@ from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWrit
 from facechain.node.settings.config import SettingsError, load_config, render_config
 from facechain.node.settings.genesis_file import GenesisDocument, read_document
 from facechain.system.errors import FileRejected
+from facechain.system.processes import ProcessId
 from support.chain import make_genesis, seed
 from support.folder_trees import list_of
 from support.pictures import make_picture

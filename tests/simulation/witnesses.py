@@ -33,6 +33,9 @@ class SimClient:
         self._stale_votes = StaleStatements(Kind.CHECKPOINT)
         self.last_accepted = {}
 
+    async def check_version(self):
+        """A simulated node runs this release."""
+
     async def status(self):
         return NodeStatus.of(live_status(self._node.node))
 

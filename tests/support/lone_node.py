@@ -107,7 +107,7 @@ class LoneNode:
 
     def status(self) -> RuntimeStatus:
         return RuntimeStatus(
-            version="0.0.1",
+            version="0.15.0",
             node_key=seed("node"),
             uptime_seconds=1.5,
             best_known_height=self.chain.tree.tip.height,

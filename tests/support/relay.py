@@ -1,4 +1,4 @@
-"""A server in front of a real node that changes some of its answers, as a lying or an older node would."""
+"""A server in front of a real node that changes some of its answers, as a lying node or a proxy would."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -50,7 +50,5 @@ def dropping(end: str, count: int) -> Change:
     )
 
 
-def as_release_0_5(path: str, body: bytes) -> bytes | web.Response:
-    if path == "/v1/objects/download":
-        return refusal(401, "token-required")
-    return refusal(404, "no-such-path") if path.endswith(("/parts", "/withdrawals")) else body
+def without_bulk_downloads(path: str, body: bytes) -> bytes | web.Response:
+    return refusal(401, "token-required") if path == "/v1/objects/download" else body

@@ -263,7 +263,7 @@ class Auditor(AuditOptions):
         step = (
             f"pass {inner[0]} directly, since that folder contains the file list"
             if inner
-            else "fetch the batch into a new folder (if its list was erased, use a node newer than release 0.10.0)"
+            else "fetch the batch into a new folder"
         )
         raise CheckFailedError(
             f"cannot compare {data_set.path} with the file list that the author signed: {OWN_LIST} or the "

@@ -29,16 +29,13 @@ from facechain.consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
-from facechain.consensus.audit.batch_groups import GroupMember, choose_parts
 from facechain.consensus.audit.chain_choice import behind
 from facechain.consensus.audit.combine_registrations import result_of
 from facechain.consensus.audit.judgement import Result, TrustAnchors
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.errors import ConsensusError, ProofError
-from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import Statement, group_id
-from facechain.consensus.withhold_or_erase_requests import FileState
 
 from .required_list import is_list_erased
 
@@ -51,8 +48,6 @@ Progress = Callable[[str, int, int], object]
 
 IMAGES_TRIED: Final = 8
 """Most images of a part that are tried for its proof. A node lists only the oldest registrations of each."""
-SEARCHED_PAGES_MAX: Final = 2_000
-"""Most pages of batches that are read from an old node, so that one which invents batches cannot go on for ever."""
 
 
 class BatchPruned(RefusedError):
@@ -218,7 +213,7 @@ async def _list_part(client: NodeApi, part: bytes) -> _ListedPart:
         raise BatchPruned(part) from error
     if not isinstance(payload, ImageBatch):
         raise NotFoundError(f"statement {part.hex()} is not a batch of images")
-    withdrawn, erased = await _list_withdrawals(client, part, payload.records)
+    withdrawn, erased = await _list_withdrawals(client, part)
     for pixel_hash in islice(payload.records.pixel_hashes(), IMAGES_TRIED):
         batches = [item.batch for item in await client.registrations(pixel_hash)]
         if part in batches:
@@ -240,12 +235,12 @@ async def _evidence_at_tip(
     """Download proofs that lead to the node's newest block, and extend the auditor's headers to that block."""
     if trust_store is None:
         return await _evidence(parts, client.evidence), TrustAnchors(network_id=trusted)
-    own = await trust_store.at(client, parts[0].pixel_hash)
+    own = await trust_store.at(client)
     for _ in range(TIP_TRIES):
         evidence = await _evidence(parts, client.evidence)
         proofs = [part.evidence for part in evidence.parts]
         if not is_up_to_date(own, proofs):
-            own = await trust_store.follow(client, parts[0].pixel_hash, genesis_of(proofs[0]))
+            own = await trust_store.follow(client, genesis_of(proofs[0]))
         if is_up_to_date(own, proofs):
             break
     return evidence, own
@@ -284,60 +279,15 @@ async def _evidence(
     return BatchEvidence(parts=tuple(found))
 
 
-async def _list_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
-    """Return the ids of all parts, given that of one or of the group. Return none unless all are on the chain.
+async def _list_withdrawals(client: NodeApi, part: bytes) -> tuple[frozenset[int], frozenset[int]]:
+    """Return the positions of a part's withdrawn images, and those of its erased images."""
+    answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
+    return frozenset(answer.numbers("withdrawn")), frozenset(answer.numbers("erased"))
 
-    Nodes up to release 0.5.0 have no route for this, nor for withdrawals. Their general listings are read instead.
-    """
+
+async def _list_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    """Return the ids of all parts, given that of one or of the group. Return none unless all are on the chain."""
     try:
         return Fields.of("parts", await client.get(f"/v1/batches/{batch.hex()}/parts")).hashes("parts")
-    except NotFoundError as error:
-        return await _search_parts(client, batch) if _is_unknown_route(error) else ()
-
-
-async def _list_withdrawals(
-    client: NodeApi, part: bytes, records: Records
-) -> tuple[frozenset[int], frozenset[int]]:
-    """Return the positions of a part's withdrawn images, and those of its erased images."""
-    try:
-        answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
-        return frozenset(answer.numbers("withdrawn")), frozenset(answer.numbers("erased"))
-    except NotFoundError as error:
-        if not _is_unknown_route(error):
-            raise
-    withdrawn = [
-        image.index
-        async for image in client.batch_images(part, record_count=len(records))
-        if image.result == "withdrawn"
-    ]
-    files = await client.find(records.file_hashes())
-    erased = (index for index, file in enumerate(files) if file.file_state is FileState.ERASED)
-    return frozenset(withdrawn), frozenset(erased)
-
-
-async def _search_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
-    members: dict[bytes, list[GroupMember]] = {}
-    group, part = batch, None
-    try:
-        async for step in client.steps(Kind.IMAGE_BATCH.label, pages_max=SEARCHED_PAGES_MAX):
-            if step.content.get("batch") is None:  # pruned
-                continue
-            header = Fields.of("batch", step.content["batch"])
-            if step.id == batch:
-                group, part = header.hash("group"), batch
-            member = GroupMember(
-                id=step.id,
-                author=step.author,
-                public=header.flag("public"),
-                records_root=header.hash("records_root"),
-                part_index=header.number("part_index"),
-                part_count=header.number("part_count"),
-            )
-            members.setdefault(header.hash("group"), []).append(member)
-    except NotFoundError:  # release 0.1.0 has no listings
+    except NotFoundError:
         return ()
-    return choose_parts(group, members.get(group, [])[::-1], part)
-
-
-def _is_unknown_route(error: NotFoundError) -> bool:
-    return error.code == "no-such-path"

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
 from facechain.media.dataset.attachments import RecordedFile
-from facechain.media.dataset.chain_labels import ChainLabels as ChainLabels  # noqa: PLC0414 - offered here too
-from facechain.media.dataset.chain_labels import PartLabels as PartLabels  # noqa: PLC0414 - as above
+from facechain.media.dataset.chain_labels import PartLabels
 from facechain.media.dataset.label_digest import LabelHashes
 from facechain.media.dataset.label_values import is_in_terms_of, is_of_same_kind, is_same_value, json_readings
 from facechain.media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED_LABELS_FILE

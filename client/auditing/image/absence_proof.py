@@ -26,7 +26,7 @@ async def fetch_absence(
     from facechain.consensus.audit.judgement import Result
     from facechain.consensus.base.errors import DecodeError
 
-    own = None if trust_store is None else await trust_store.follow(client, None, None)
+    own = None if trust_store is None else await trust_store.follow(client, None)
     data = await client.absence(pixel_hash)
     try:
         found = judge_absence_file(

@@ -56,12 +56,7 @@ class UploadingRegistry(RemoteRegistry):
 
 
 def _comparisons(answer: Fields) -> dict[bytes, Comparison]:
-    if not answer.is_null("comparisons"):
-        return {item.hash("file_hash"): _comparison(item) for item in answer.objects("comparisons")}
-    # Release 0.4.0 reports only the comparison with its best match.
-    match = _member(answer, "match")
-    comparison = None if match is None else _member(match, "comparison")
-    return {} if match is None or comparison is None else {match.hash("file_hash"): _comparison(comparison)}
+    return {item.hash("file_hash"): _comparison(item) for item in answer.objects("comparisons")}
 
 
 def _comparison(fields: Fields) -> Comparison:

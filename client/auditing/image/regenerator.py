@@ -277,11 +277,7 @@ class Regenerator:
                     return not_tried(error.message)
                 return NO_SEED
             advice = "leave out --regenerate to check only the registration"
-            found = self._cannot(CheckFailedError(error.message, advice=advice))
-            if found.error is not None and has_declared_origin(provenance):
-                # Scripts get this for a single image since release 0.5.0.
-                found.error.exit_code = ExitCode.FAILED
-            return found
+            return self._cannot(CheckFailedError(error.message, advice=advice))
         if not (names_portraits(provenance) or self._policy.regenerate):
             return not_tried(
                 "its generator is not the built-in `portraits`; to run it anyway, pass --regenerate"

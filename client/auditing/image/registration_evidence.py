@@ -150,13 +150,13 @@ async def judge_claims(
 
     if isinstance(ready, JudgedClaims):
         return ready
-    own = TrustAnchors(network_id=trusted) if trust_store is None else await trust_store.at(client, digest)
+    own = TrustAnchors(network_id=trusted) if trust_store is None else await trust_store.at(client)
     claims, missing = await _fetch(client, digest, client.evidence, ready)
     if not claims and distance is None:
         status = await client.status()
         has_moved = own.node is None or own.node.tip != status.tip
         if has_moved and trust_store is not None:
-            own = await trust_store.follow(client, digest, None)
+            own = await trust_store.follow(client, None)
         if has_moved or ready is not None:
             # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
             claims, missing = await _fetch(client, digest, client.evidence)
@@ -164,7 +164,7 @@ async def judge_claims(
     for _ in range(TIP_TRIES):
         if trust_store is None or is_up_to_date(own, claims.values()):
             break
-        own = await trust_store.follow(client, digest, _genesis_for(trust_store, claims))
+        own = await trust_store.follow(client, _genesis_for(trust_store, claims))
         if not is_up_to_date(own, claims.values()):
             claims, missing = await _fetch(client, digest, client.evidence)
     about = subject or _subject(digest, claims)
@@ -291,10 +291,6 @@ def _search(client: NodeApi, status: NodeStatus, own: TrustAnchors) -> Search:
     from facechain.consensus.audit.not_found_reliability import Search
 
     is_behind = own.network_id == status.network_id and own.is_ahead_of(status.height)
-    mempool = status.content.get(
-        "mempool"
-    )  # up to release 0.10.0, a node does not say what kind of statement waits
-    has_statements = isinstance(mempool, dict) and bool(mempool.get("statements"))
     fields = Fields.of("status", status.content)
     clock = {} if fields.is_null("clock") else Fields.of("clock", status.content["clock"]).content
     return Search(
@@ -309,7 +305,7 @@ def _search(client: NodeApi, status: NodeStatus, own: TrustAnchors) -> Search:
         syncing=status.syncing,
         pruned_below=fields.optional_number("pruned_below") or 0,
         clock_trouble=" ".join(str(clock.get("reason") or "").split()),
-        has_waiting=status.content.get("batches_waiting", has_statements) is True,
+        has_waiting=fields.flag("batches_waiting"),
         conflict=None if own.node is None else own.node.conflict,
         behind=behind(status.height, own.seen) if is_behind and own.seen is not None else None,
     )

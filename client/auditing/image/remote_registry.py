@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import NotFoundError
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, Watermark
 
@@ -72,10 +71,7 @@ class RemoteRegistry:
         return await in_thread(self.image.read_watermark, self.trustmarks)
 
     async def named_by(self, code: bytes) -> list[Candidate]:
-        try:
-            found = await self.client.watermarked(code)
-        except NotFoundError:  # a node of release 0.1.0 has no such route
-            return []
+        found = await self.client.watermarked(code)
         return [
             Candidate(pixel_hash=item.pixel_hash, file_hash=item.file_hash)
             for item in found

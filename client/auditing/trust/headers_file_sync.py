@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from typing import TYPE_CHECKING
-
-from facechain.client.base.loggers import client_logger
 
 from .header_chain import HeaderChain, check_network, read_headers
 from .untrusted_chain import refuse_conflict
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 
 async def sync_headers(
@@ -51,12 +50,10 @@ async def sync_headers(
         check_network(chain, trusted, node.api)
     genesis = chain.client.genesis
     if data_dir is None:
-        seen, _ = choose_checkpoint(
-            TrustAnchors(), genesis, (await ask_checkpoints(node, 0, None, genesis)).links
-        )
+        seen, _ = choose_checkpoint(TrustAnchors(), genesis, (await ask_checkpoints(node, 0, genesis)).links)
     else:
         store = TrustStore(data_dir.audits, genesis.network_id)
-        own = await store.follow(node, None, None)
+        own = await store.follow(node, None)
         refuse_conflict(own)
         seen = own.seen
         if (warning := await cut_off_warning(node, store)) is not None:

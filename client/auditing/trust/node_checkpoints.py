@@ -15,7 +15,7 @@ from facechain.client.base.node_requests import NodeBusy, NotANode
 from facechain.consensus.audit.chain_choice import TrustAnchors, choose_checkpoint, other_branch
 from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink, check_links
 from facechain.consensus.audit.light_client import BlockId, LightClient, TrustedStart
-from facechain.consensus.audit.proof_file_format import MAX_EVIDENCE_BYTES, Evidence, read_links
+from facechain.consensus.audit.proof_file_format import MAX_EVIDENCE_BYTES, read_links
 from facechain.consensus.audit.role_and_header_files import decode_frames
 from facechain.consensus.audit.state_proof import HeaderProof, read_path
 from facechain.consensus.base import merkle
@@ -48,18 +48,13 @@ class NodeCheckpoints:
     """The unverified headers of block 1 and of the blocks just before the last link, if the node sent them."""
 
 
-async def ask_checkpoints(
-    node: NodeApi, height: int, digest: bytes | None, genesis: Genesis | None
-) -> NodeCheckpoints:
-    """Download a node's checkpoints, with the proof of its block at `height`. Invalid checkpoints count as none.
-
-    Nodes up to release 0.5.0 send checkpoints only in the proof of an image, whose hash is `digest`.
-    """
+async def ask_checkpoints(node: NodeApi, height: int, genesis: Genesis | None) -> NodeCheckpoints:
+    """Download a node's checkpoints, with the proof of its block at `height`. Invalid checkpoints count as none."""
     links: tuple[CheckpointLink, ...] = ()
     path: tuple[bytes, ...] = ()
     start: tuple[Header, ...] = ()
     descent = tip = None
-    try:
+    with suppress(NotFoundError, RefusedError, NodeBusy, NotANode, ConsensusError):
         answer = unpack(await node.checkpoint_descent(height), max_bytes=MAX_EVIDENCE_BYTES)
         fields = as_list(answer, "checkpoints", min_items=2, max_items=6)
         links, path = read_links(fields[0], least=0), read_path(fields[1], "genesis path")
@@ -74,11 +69,6 @@ async def ask_checkpoints(
                 descent = None if proof is None else HeaderProof.decode(as_bytes(proof, "header proof"))
                 genesis, sealed = genesis or read_known_genesis(encoded), SealedHeader.decode(header)
                 tip = sealed.height, sealed.hash
-    except (NotFoundError, RefusedError, NodeBusy, NotANode, ConsensusError):
-        if digest is not None:
-            with suppress(ClientError, ConsensusError):
-                evidence = Evidence.decode(await node.linked_evidence(digest, 0))
-                links, path = evidence.links, evidence.genesis_path
     if tip is None:
         status = await node.status()
         tip = status.height, status.tip

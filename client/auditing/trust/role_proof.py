@@ -82,7 +82,7 @@ def fetch_with_headers(
         genesis = Genesis.decode(file.genesis)
         if trust_store is None or genesis.network_id != trust_store.network_id:
             return file, None
-        own, anchor = await trust_store.follow(node, None, genesis), file.proof.anchor
+        own, anchor = await trust_store.follow(node, genesis), file.proof.anchor
         refuse_conflict(own)
         return file, own.saved_headers if own.final_hash(anchor.height) == anchor.hash else own.usable_headers
 

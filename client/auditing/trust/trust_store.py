@@ -6,6 +6,7 @@ which the checkpoint advances, and `consensus.audit.light_client` verifies the h
 
 from __future__ import annotations
 
+import logging
 import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -96,11 +97,11 @@ class TrustStore:
         """Return what `follow` last returned for this node, or None if this instance has not asked it."""
         return self._followed.get(node.api)
 
-    async def at(self, node: NodeApi, digest: bytes | None = None) -> TrustAnchors:
+    async def at(self, node: NodeApi) -> TrustAnchors:
         """Return what the auditor trusts in a check at this node. The first call updates the store; see `follow`."""
         found = self.found_at(node)
         if found is None or found.seen != self._read_link():
-            return await self.follow(node, digest, None)
+            return await self.follow(node, None)
         return found
 
     def _save(self, file: Path, content: bytes) -> None:
@@ -116,25 +117,24 @@ class TrustStore:
     def _read(self, file: Path) -> bytes:
         return self._unsaved.get(file) or file.read_bytes()
 
-    async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis | None) -> TrustAnchors:
+    async def follow(self, node: NodeApi, genesis: Genesis | None) -> TrustAnchors:
         """Bring the checkpoint and the headers up to a node's chain, and return all that the auditor now trusts.
 
         A node whose chain conflicts with the checkpoint changes nothing, and the result's `node` says so.
-        `digest` is the hash of any registered image, which only nodes up to release 0.5.0 need.
         """
         from facechain.consensus.audit.chain_choice import NodeChain
 
         from .node_checkpoints import ask_checkpoints, compare_checkpoints, tip_conflict
 
         before = self._read_link()
-        shown = await ask_checkpoints(node, 0 if before is None else before.height, digest, genesis)
+        shown = await ask_checkpoints(node, 0 if before is None else before.height, genesis)
         own, conflict, download = self.own(shown.genesis), None, _HeaderDownload(node, shown.tip[0])
         if own.seen != before:  # another process was faster, so the proof is for the wrong height
             shown = replace(shown, descent=None)
         if shown.genesis.network_id == self.network_id:
             seen, conflict = await compare_checkpoints(node, shown, own, headers_max=HEADERS_FOLLOWED_MAX)
             if self._read_link() not in {own.seen, seen}:  # another audit has moved the checkpoint meanwhile
-                return await self.follow(node, digest, genesis)
+                return await self.follow(node, genesis)
             if conflict is None:
                 self.remember(seen)
                 own = await self._follow_headers(download, shown, replace(own, seen=seen))
@@ -245,7 +245,7 @@ class _HeaderDownload:
     ) -> bool:
         """Add the node's headers to `headers`. Return whether the result has the checkpoint `seen`.
 
-        With `may_start_later`, headers are also good that an earlier release saved so far above the checkpoint that
+        With `may_start_later`, saved headers are also good that start so far above the checkpoint that
         nothing can connect the two.
         """
         is_required, self.postponed = seen is not None, None
@@ -280,9 +280,8 @@ class _HeaderDownload:
 
 @cache
 def _warn_once(folder: Path, cause: str | None) -> None:
-    from facechain.client.base.loggers import client_logger
 
-    client_logger(__name__).warning(
+    logging.getLogger(__name__).warning(
         "warning: cannot write to %s (%s), so the newest checkpoint will not be remembered for later checks",
         folder,
         cause,

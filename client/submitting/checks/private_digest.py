@@ -1,6 +1,6 @@
 """Warns an author whose chain has the plain digest of a private run's training data.
 
-Releases up to 0.11.0 registered that digest with the run's evaluation. No new statement has it, but the old one stays.
+Some registered evaluations contain that digest. No new statement has it, but the old one stays.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ async def _published_with(client: NodeApi, pixel_hash: bytes, draft: Draft) -> s
             continue
         records, missing = await registered_records(client, claim.batch), frozenset[bytes]()
         if draft.with_objects and draft.publication is Publication.PUBLISHED:
-            missing = await client.missing_objects(list(records.file_hashes())) or missing
+            missing = await client.missing_objects(list(records.file_hashes()))
         public = {record.pixel_hash for record in records if record.file_hash not in missing}
         if pixel_hash in public:
             return public

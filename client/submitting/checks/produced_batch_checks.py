@@ -43,7 +43,7 @@ async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, re
     """Raise `UsageError` if the batch must not be registered."""
     generation = generation_of(draft)
     if (seed := _published_seed(draft)) is not None:
-        at_node = await uses_at_node(client, seed_commitment(seed), last_index(records) + 1)
+        at_node = await uses_at_node(client, seed_commitment(seed))
         await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=True)
     if generation and draft.model is not None and all(stage.label != draft.model for stage in draft.stages):
         await _check_model(client, draft.model, generation, is_published=draft.published_model is not None)
@@ -57,7 +57,7 @@ async def check_planned_batch(client: NodeApi | None, outbox: Outbox, draft: Dra
     if client is not None:
         with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
-                at_node = await uses_at_node(client, seed_commitment(seed), last_index(records) + 1)
+                at_node = await uses_at_node(client, seed_commitment(seed))
     await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=False)
 
 

@@ -5,19 +5,17 @@ A node is asked by the seed's commitment, so it never learns a seed that stays p
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.api_tokens import ask_node, moved_token
-from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError
 from facechain.client.base.responses import Fields
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import seed_commitment
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.secret_files import OwnSecrets
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
-from facechain.media.watermark.registration_code import CODE_BYTES, COMMITMENT_BYTES
 
 from .store import Outbox
 
@@ -28,8 +26,6 @@ if TYPE_CHECKING:
 
     from .store import Draft
 
-PROBED_INDICES: Final = 8
-"""How many generator indices are looked up on each side of a batch's end. A batch lacks those that its filter rejected."""
 _STAGES_TO_GENERATION: Final = 4
 
 
@@ -81,13 +77,10 @@ def uses_before_producing(data_dir: DataDir, api: str | None, commitment: bytes)
     return found
 
 
-async def uses_at_node(client: NodeApi, commitment: bytes, next_index: int = 0) -> list[SeedUse]:
-    """Return a seed's batches on the chain and in the mempool. An older node is searched around `next_index`."""
-    try:
-        listed = Fields.of("seed", await client.get(f"/v1/seeds/{commitment.hex()}")).objects("batches")
-        batches = [(item.content, item.number("last_index")) for item in listed]
-    except (NotFoundError, RefusedError):
-        batches = await _probe(client, commitment, next_index)
+async def uses_at_node(client: NodeApi, commitment: bytes) -> list[SeedUse]:
+    """Return a seed's batches on the chain and in the mempool."""
+    listed = Fields.of("seed", await client.get(f"/v1/seeds/{commitment.hex()}")).objects("batches")
+    batches = [(item.content, item.number("last_index")) for item in listed]
     if any(batch.get("public") for batch, _ in batches):  # the seed is public, so nothing else matters
         return [SeedUse.of({}, 0, public=True)]
     return [
@@ -95,22 +88,6 @@ async def uses_at_node(client: NodeApi, commitment: bytes, next_index: int = 0) 
             await _generation_at(client, batch.get("clustering")), last, public=bool(batch.get("public"))
         )
         for batch, last in batches
-    ]
-
-
-async def _probe(client: NodeApi, commitment: bytes, next_index: int) -> list[tuple[Mapping[str, Any], int]]:
-    """Find batch headers at a node up to release 0.10.0, which indexes every batch as if it had watermarks."""
-    before = range(0, next_index, next_index // PROBED_INDICES + 1)
-    last: dict[bytes, int] = {}
-    with suppress(NotFoundError):  # release 0.1.0 lacks this route too
-        for index in (*before, *range(next_index, min(next_index + PROBED_INDICES, 2**32))):
-            code = commitment[:COMMITMENT_BYTES] + index.to_bytes(CODE_BYTES - COMMITMENT_BYTES, "big")
-            last |= {found.batch: index for found in await client.watermarked(code) if found.batch}
-    headers = [((await client.statement(batch)).content.get("batch"), index) for batch, index in last.items()]
-    return [
-        (header, index)
-        for header, index in headers
-        if isinstance(header, dict) and header.get("seed_commitment") == commitment.hex()
     ]
 
 

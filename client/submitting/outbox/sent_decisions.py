@@ -10,6 +10,7 @@ A restore or a reorganisation can take such a *decision* off the chain. `adminis
 from __future__ import annotations
 
 import json
+import logging
 import os
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
@@ -20,7 +21,6 @@ from typing import TYPE_CHECKING, Final, Self
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
-from facechain.client.base.loggers import client_logger
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
@@ -42,7 +42,7 @@ Change = Retract | Erasure | RoleProposal | RoleApproval | KeyRotate
 _ID: Final = "[0-9a-f]" * 64
 _DAMAGED: Final = (DecodeError, CheckFailedError, ValueError, LookupError, TypeError)
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +56,7 @@ class SentDecision:
     is_approval: bool = False
     is_dismissed: bool = False
     is_only_marked: bool = False
-    """Whether only a batch's marker is known, as releases up to 0.10.0 left it. The id is then no statement's."""
+    """Whether only a batch's marker is known, because the outbox has no record. The id is then no statement's."""
 
     @classmethod
     def of(cls, statement: Statement, proposal: Statement | None = None) -> Self | None:

@@ -1,8 +1,7 @@
 """Keeps a client from signing two statements with one sequence number, which nodes report as equivocation.
 
-This could happen by accident in three ways. A node up to release 0.8.0 may offer a number that is already
-used. Two programs may ask for a number at the same moment. And a saved statement may be sent after another
-one has taken its number.
+This could happen by accident in two ways. Two programs may ask for a number at the same moment, and a saved
+statement may be sent after another one has taken its number.
 """
 
 from __future__ import annotations
@@ -44,18 +43,16 @@ Without this limit, a suspended process that holds the lock could delay a revoca
 async def next_sequence(client: NodeApi, author: bytes) -> int:
     """Return the sequence number for the author's next statement.
 
-    A node of an old release overlooks statements that are mined while it answers, but includes them in its
-    next answer. The node is therefore asked twice, unless its first answer directly follows the last
-    statement that this client sent.
+    Signing begins here, so a node that is too old is refused. The number follows that of the last statement which
+    the node accepted from this client and still has, even if the node offers a lower one.
     """
+    await client.check_version()
     offered = (await client.account(author)).next_sequence
     if (last := client.last_accepted.get(author)) is not None:
         sequence, statement_id = last
-        if offered == sequence + 1:
-            return offered
         if offered <= sequence and await status_if_held(client, statement_id):
-            offered = sequence + 1
-    return max(offered, (await client.account(author)).next_sequence)
+            return sequence + 1
+    return offered
 
 
 async def is_superseded(client: NodeApi, statement: Statement) -> bool:

@@ -275,7 +275,7 @@ class Draft:
         Raises CheckFailedError if the content is damaged. `what` names the file in that error.
         """
         try:
-            # Outboxes of earlier releases lack these fields.
+            # A stored batch may lack these fields.
             given = {"sizes": [], "sealed": False, "seeds": [], "models": [], **content}
             values: dict[str, Any] = {field.name: given[field.name] for field in fields(cls)}
             for name, may_be_null in _HEX_FIELDS.items():

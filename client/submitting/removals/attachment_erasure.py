@@ -5,6 +5,7 @@ This module also words the warnings about what erasing or withdrawing images doe
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from itertools import islice
@@ -15,7 +16,6 @@ from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.links import batch_link
-from facechain.client.base.loggers import client_logger
 from facechain.client.base.versions import versions_of
 from facechain.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
 from facechain.client.submitting.key_rotation_lookup import is_administrator
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
     from .withdrawal_targets import WithdrawalTarget
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 VERSIONS_MAX: Final = 1_000
 """Most versions that are asked for further ones, so that a node cannot invent them for ever."""

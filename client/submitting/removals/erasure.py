@@ -27,8 +27,7 @@ from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.submitting.batch_parts import author_of_pruned
 from facechain.client.submitting.key_rotation_lookup import is_administrator, predecessors
 from facechain.client.submitting.outbox.archive import with_archived
-from facechain.client.submitting.publication import predates_erasure
-from facechain.client.submitting.statement_signing import status_if_held
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.upkeep.lost_batches import warn_of_lost_links
 from facechain.consensus.audit.combine_registrations import oldest_undisputed
 from facechain.consensus.base.exit_codes import advice_of
@@ -52,9 +51,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
     from facechain.client.submitting.statement_signing import Author
 
-OLD_NODE: Final = (
-    "this node runs a release that does not support erasure, so it will keep its files until it is upgraded"
-)
 WHO_MAY: Final = "only the key that first registered a file, or an administrator, can erase it"
 NODE_NOT_ASKED: Final = (
     "the node could not be reached, so it is not known whether this image was also registered earlier"
@@ -120,14 +116,15 @@ async def erase(
             raise
         guard.on_warning(PIXELS_BARRED)
         return ErasureReceipt(statements=(), files=0, warnings=(NODE_NOT_ASKED,), waiting=len(withheld))
+    await client.check_version()
     check_final_blocks(status, is_removal=True)  # the lost blocks may have the target
-    is_old_node, is_admin = predates_erasure(status), await is_administrator(client, key)
+    is_admin = await is_administrator(client, key)
     if others := [item for item in waiting if item.author != key]:
         earlier = await predecessors(client, key)
         withheld += await _withhold([item for item in others if is_admin or item.author in earlier])
     unmined = [item for item in withheld if not await _is_mined(client, item)]
     parts = await target_parts(client, outbox, target, allows_part=guard.force)
-    plans = await _plan(client, parts, target, None if is_admin else key, waiting, is_old_node=is_old_node)
+    plans = await _plan(client, parts, target, None if is_admin else key, waiting)
     planned = {request for plan in plans for request in plan.requests}
     plans += [await _plan_sent(client, item, key) for item in unmined if item.request not in planned]
     owners = (item.author.hex() for item in waiting if item not in withheld)
@@ -159,7 +156,7 @@ async def erase(
     return ErasureReceipt(
         statements=tuple(sent),
         files=sum(plan.files for plan in plans),
-        warnings=(*dict.fromkeys(warnings), *([OLD_NODE] if is_old_node else [])),
+        warnings=tuple(dict.fromkeys(warnings)),
         waiting=later,
     )
 
@@ -252,8 +249,6 @@ async def _plan(
     target: WithdrawalTarget,
     key: bytes | None,
     waiting: Sequence[WaitingImage],
-    *,
-    is_old_node: bool,
 ) -> list[_Plan]:
     """Work out the requests that make nodes delete the files of `target`, an image or batch that is in a block.
 
@@ -271,9 +266,7 @@ async def _plan(
         raise
     if claims or waiting:
         return [await _plan_image(client, target, claims, key)]
-    return [
-        await _plan_batch(client, batch, key, is_old_node=is_old_node) for batch in parts or (target.digest,)
-    ]
+    return [await _plan_batch(client, batch, key) for batch in parts or (target.digest,)]
 
 
 async def _is_mined(client: NodeApi, image: WaitingImage) -> bool:
@@ -321,7 +314,7 @@ async def _plan_image(
     return _Plan(requests=tuple(requests), files=len(requests), warnings=tuple(warnings))
 
 
-async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_old_node: bool) -> _Plan:
+async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan:
     try:
         found = await client.statement(batch)
     except NotFoundError as error:
@@ -343,8 +336,6 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None, *, is_ol
         raise UsageError(f"statement {batch.hex()} is not a batch, so it has no files to erase")
     if key is not None and author != key.hex():
         return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
-    if is_old_node:  # it cannot say who registered a file first
-        return _Plan(requests=(request,), files=await client.record_count(batch))
     files = await client.find(list({image.file_hash: None async for image in client.batch_images(batch)}))
     owner = bytes.fromhex(str(author))
     others = [item.hash for item in files if await _belongs_to_another(client, item, owner)]

@@ -6,6 +6,7 @@ mistakes, so the node's answers are not verified.
 
 from __future__ import annotations
 
+import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -13,7 +14,6 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal, Self
 
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError
-from facechain.client.base.loggers import client_logger
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
 from facechain.client.submitting.batch_parts import registered_records
@@ -35,7 +35,7 @@ PIXELS_BARRED: Final = (
 
 Action = Literal["withdraw", "erase"]
 
-_log = client_logger(__name__)
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,7 +135,7 @@ async def _losses(
         try:
             answer = await client.get(f"/v1/batches/{part.hex()}/losses", query)
             losses += Fields.of("losses", answer).objects("batches")
-        except NotFoundError as error:  # also for a stage, and from a node of release 0.8.0
+        except NotFoundError as error:  # also for a stage
             is_pruned |= error.code == "evidence-unavailable"
     return losses, is_pruned
 

@@ -251,7 +251,7 @@ async def _confirmed(client: NodeApi, batch: Delivered, files: Sequence[bytes]) 
     try:
         batch = replace(batch, is_registered=await batch_height(client, batch.parts) is not None)
         if files:
-            batch = replace(batch, files=await files_at_node(client, files) or batch.files)
+            batch = replace(batch, files=await files_at_node(client, files))
     except ClientError:
         return _unconfirmed(batch)
     if batch.labels is UploadState.NONE_DUE:

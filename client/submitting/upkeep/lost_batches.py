@@ -21,13 +21,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError
 from facechain.client.base.responses import Fields
 from facechain.client.submitting.key_rotation_lookup import is_administrator
 from facechain.client.submitting.outbox.archive import OutboxArchive, with_archived
-from facechain.client.submitting.outbox.sequence_numbers import next_sequence
+from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 from facechain.client.submitting.outbox.store import OutboxBatch, drop_command
-from facechain.client.submitting.statement_signing import status_if_held
 from facechain.client.submitting.uploads.attachment_upload import (
     PublishedFiles,
     attachment_at_node,
@@ -285,10 +284,7 @@ async def note_stale_withdrawals(
     Anybody can request an erasure, so only those of the author's `keys` and of administrators count. They are
     not repeated on the node's word alone. `erased` are the records whose erasure the outbox repeats anyway.
     """
-    try:
-        answer = await client.get(f"/v1/statements/{lost.hex()}/stale-withdrawals")
-    except NotFoundError:  # a node up to release 0.5.0
-        return
+    answer = await client.get(f"/v1/statements/{lost.hex()}/stale-withdrawals")
     found = Fields.of("stale withdrawals", answer).objects("withdrawals")
     erasers = {item.hash("author") for item in found if item.optional_number("record") not in erased}
     if not all(item.flag("erasure") for item in found) or any(

@@ -245,7 +245,7 @@ class _AttachmentUpload:
         self.withheld += (file.path for file in files if file.digest in left)
         self._advance(sum(map(_size_of, files)))
 
-    async def _put_in_pieces(self, file: ListedFile) -> bool:
+    async def _put_in_pieces(self, file: ListedFile) -> None:
         with ExitStack() as stack:
             if (stream := await in_thread(_open_checked, stack, file, self._open_file)) is None:
                 self.changed.append(file.path)
@@ -254,7 +254,6 @@ class _AttachmentUpload:
                 await attach_in_pieces(
                     self._client, self._batch, file.content, stream, offset=offset, advance=self._advance
                 )
-        return True
 
     def _note_refusal(self, file: ListedFile, error: ClientError) -> None:
         if failure_of(error) in {Failure.ERASED, Failure.WITHDRAWN}:  # that concerns all files of the batch

@@ -233,7 +233,7 @@ async def _was_kept_back(
     if on_node.get("state") == "lost":
         return False
     missing = await client.missing_objects(batch.images)
-    held = [] if missing is None else [digest for digest in batch.images if digest not in missing]
+    held = [digest for digest in batch.images if digest not in missing]
     # The status names few sets, and none just after a start. Images that came with another batch prove no upload.
     sample = held[:: len(held) // SAMPLE_IMAGES + 1]
     return not held or (is_own and all(image.claims > 1 for image in await client.find(sample)))
@@ -387,7 +387,7 @@ class _BatchRepair:
         if packed := await in_thread(_packed_images, self._batch):
             hashes = [digest for digest in hashes if digest not in packed]
         missing = await client.missing_objects(hashes)
-        lost = [digest for digest in hashes if missing is None or digest in missing]
+        lost = [digest for digest in hashes if digest in missing]
         # Anybody can register the hashes of a private batch as published. Its files must not even be sent then.
         removed = await files_in_states(client, lost, self._on_progress, _UNSERVED)
         kept_back = sum(state in {FileState.PRIVATE, FileState.UNPUBLISHED} for state in removed.values())

@@ -13,15 +13,13 @@ import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.failures import Failure, FileChanged, failure_of, is_line_failure
 from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
-from facechain.client.base.node_requests import NodeRefused
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.wire.limits import MAX_FILE_BYTES
@@ -37,9 +35,6 @@ if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
 
     from .attachment_upload import PublishedFiles
-
-UPLOADS_AT_ONCE: Final = 8
-"""How many images are uploaded in parallel to a node of an older release, which takes one image per request."""
 
 GROUPS_AT_ONCE: Final = 4
 """The number of parallel bulk uploads. They keep the connection busy while the node stores files."""
@@ -89,21 +84,19 @@ async def send_objects(
             removed = await removed_files(client, filter(missing.__contains__, unique), on_progress)
             removed |= known_removed & missing  # a lookup does not find the files of a batch in the mempool
             upload = ImageUpload(client, [digest for digest in unique if digest not in removed], on_progress)
-        if missing is not None:
-            upload.count([digest for digest in unique if digest not in missing])
+        upload.count([digest for digest in unique if digest not in missing])
         if not (wanted := frozenset(upload.unsent)):
             return (await upload.result()).to_json()
-        run = partial(upload.run, takes_groups=missing is not None)
         if listed is not None:
-            await run(listed.images(wanted), ((file.digest, file.path) for file in listed.files))
+            await upload.run(listed.images(wanted), ((file.digest, file.path) for file in listed.files))
         elif folder is not None or content_key is not None or draft.is_list:
             folder = folder or await read_again(draft)
             files = _read_folder(draft, folder, content_key, wanted)
             hashes = (folder.records if content_key is None else records).file_hashes()
             names = dict(zip(hashes, folder.names, strict=True))
-            await run(((digest, names[digest], data) for digest, data in files), names.items())
+            await upload.run(((digest, names[digest], data) for digest, data in files), names.items())
         else:
-            await _send_by_hash(upload, Path(draft.path), takes_groups=missing is not None)
+            await _send_by_hash(upload, Path(draft.path))
     except ClientError as error:
         if failure_of(error) is Failure.NOT_TAKEN and content_key is None:  # retrying cannot help
             return UploadResult(skipped=error.diagnostics()).to_json()
@@ -111,7 +104,7 @@ async def send_objects(
     return (await upload.result()).to_json()
 
 
-async def _send_by_hash(upload: ImageUpload, path: Path, *, takes_groups: bool) -> None:
+async def _send_by_hash(upload: ImageUpload, path: Path) -> None:
     """Resume the upload for a batch that was signed earlier.
 
     The files are found by their hashes, so the images need not be decoded again.
@@ -129,7 +122,7 @@ async def _send_by_hash(upload: ImageUpload, path: Path, *, takes_groups: bool) 
         )
     with ExitStack() as stack:
         copy = await in_thread(stack.enter_context, open_copy(path, lambda *_: None))
-        await upload.run(copy.read_images(list(upload.unsent)), (), takes_groups=takes_groups)
+        await upload.run(copy.read_images(list(upload.unsent)), ())
 
 
 def _read_folder(
@@ -167,28 +160,18 @@ async def files_in_states(
     """
     asked, removed = list(digests), dict[bytes, FileState]()
     for start in range(0, len(asked), LOOK_UPS_PER_REQUEST):
-        try:
-            found = await client.find(asked[start : start + LOOK_UPS_PER_REQUEST])
-        except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
-            if isinstance(error, NodeRefused) and error.retry_after_seconds is not None:
-                raise
-            break
+        found = await client.find(asked[start : start + LOOK_UPS_PER_REQUEST])
         removed |= {item.hash: state for item in found for state in states if item.file_state == state}
         on_progress("compare", start + len(found), len(asked))
     return removed
 
 
-async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadState | None:
-    """Ask a node whether it has all these files now, apart from erased ones.
-
-    Return None for a node of release 0.1.0, which cannot be asked. Raises ClientError.
-    """
+async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadState:
+    """Ask a node whether it has all these files now, apart from erased ones. Raises ClientError."""
     try:
         missing = await client.missing_objects(digests)
     except NotFoundError:  # the node stores no images
         return UploadState.NOT_TAKEN
-    if missing is None:
-        return None
     removals = await files_in_states(client, filter(missing.__contains__, digests)) if missing else {}
     if missing - removals.keys():
         return UploadState.FAILED
@@ -230,19 +213,15 @@ class ImageUpload:
         self._sent = self._not_shared = 0
         self._refused: list[str] = []
         self._failure: ClientError | None = None
-        self._takes_pieces = True
         self._max_bytes: int | None = None
 
-    async def run(
-        self, files: Iterator[_File], names: Iterable[tuple[bytes, str]], *, takes_groups: bool = True
-    ) -> None:
+    async def run(self, files: Iterator[_File], names: Iterable[tuple[bytes, str]]) -> None:
         """Upload `files`, an iterator that may block. Errors from reading it are raised to the caller.
 
         An expected file that the iterator does not yield is reported as changed, under its name in `names`.
         """
-        groups, reading = _groups(files) if takes_groups else ([file] for file in files), asyncio.Lock()
-        at_once = GROUPS_AT_ONCE if takes_groups else UPLOADS_AT_ONCE
-        workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
+        groups, reading = _groups(files), asyncio.Lock()
+        workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(GROUPS_AT_ONCE)]
         try:
             await asyncio.gather(*workers)
         finally:
@@ -273,8 +252,7 @@ class ImageUpload:
         total = len(self._hashes)
         if self._failure is not None and not is_line_failure(self._failure):
             with suppress(ClientError):
-                if (missing := await self._client.missing_objects(self._hashes)) is not None:
-                    self._sent = total - len(missing)
+                self._sent = total - len(await self._client.missing_objects(self._hashes))
         result = UploadResult(sent=self._sent, not_shared=self._not_shared)
         reasons = [self._failure.diagnostics()] if self._failure else []
         reasons += self._refused[:REFUSED_NAMED_MAX]
@@ -320,12 +298,9 @@ class ImageUpload:
             await self._client.put_objects([data for _, _, data in files])
         self._note_sent(files)
 
-    async def _put_in_pieces(self, file: _File) -> bool:
-        if self._takes_pieces and await image_in_pieces(self._client, file[0], file[2]):
-            self._note_sent([file])
-            return True
-        self._takes_pieces = False
-        return False
+    async def _put_in_pieces(self, file: _File) -> None:
+        await image_in_pieces(self._client, file[0], file[2])
+        self._note_sent([file])
 
     def _note_sent(self, files: Sequence[_File]) -> None:
         self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, _, data in files)

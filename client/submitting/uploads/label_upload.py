@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.failures import Failure, FileChanged, failure_of
-from facechain.client.base.node_requests import NotANode, line_of
+from facechain.client.base.node_requests import NotANode
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX
@@ -45,7 +45,7 @@ async def send_labels(
     except ClientError as error:
         failure, text = failure_of(error), f"{LABELS_REFUSED}{error.message}"
         if failure is Failure.NOT_TAKEN:
-            advice = "submit the folder with --upload-only to a node that stores images and is newer than release 0.6.0"
+            advice = "submit the folder with --upload-only to a node that stores images"
             text = f"{LABELS_NOT_TAKEN}; {advice}"
         may_pass = failure not in {Failure.ERASED, Failure.WITHDRAWN, Failure.NOT_TAKEN, Failure.UNREADABLE}
         return replace(images, labels=text, labels_failed=may_pass, labels_failure=failure).after(error)
@@ -53,10 +53,8 @@ async def send_labels(
 
 
 async def _put(client: NodeApi, batch: bytes, recorded: RecordedFile, data: bytes) -> None:
-    if len(data) > line_of(client).upload_size.value:
-        with suppress(
-            NotFoundError, NotANode
-        ):  # a node up to release 0.8.0, or its proxy, knows only the whole file
+    if len(data) > client.upload_size.value:
+        with suppress(NotFoundError, NotANode):  # a proxy may allow only the route for the whole file
             await attach_in_pieces(client, batch, recorded, io.BytesIO(data))
             return
     await client.put_batch_labels(batch, data)

@@ -19,8 +19,6 @@ from facechain.client.base.node_requests import (
     UPLOAD_BYTES_MIN,
     NodeRefused,
     NotANode,
-    line_of,
-    retries_of,
 )
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile
 from facechain.system.files.file_sources import HEAD_BYTES
@@ -41,26 +39,27 @@ async def send_in_requests(
     *,
     size_of: Callable[[FileT], int],
     put: Callable[[Sequence[FileT]], Awaitable[object]],
-    put_in_pieces: Callable[[FileT], Awaitable[bool]] | None = None,
+    put_in_pieces: Callable[[FileT], Awaitable[object]] | None = None,
     on_refusal: Callable[[FileT, ClientError], object] | None = None,
 ) -> None:
     """Upload files in requests sized to the connection's speed, and retry after a connection failure.
 
-    `put` sends several files in one request. `put_in_pieces` sends a file that is too large for one request,
-    and returns False if the node does not accept pieces.
+    `put` sends several files in one request. `put_in_pieces` sends a file that is too large for one request.
 
     If `on_refusal` is given, a refused file does not stop the others. The refused request is halved
     repeatedly until that file is isolated, and `on_refusal` is then called with it.
     """
-    retries, size, rest, most = retries_of(client), line_of(client).upload_size, list(files), len(files)
+    retries, size, rest, most = client.retries(), client.upload_size, list(files), len(files)
     while rest:
         count = _fitting_count(map(size_of, rest), min(size.value, PIECE_BYTES))
         if count < len(rest):  # parallel requests of equal size would end together, and leave the line idle
             count = random.randint((count + 1) // 2, count)  # noqa: S311
-        some, is_in_pieces = rest[: min(count, most) or 1], not count
+        some, is_in_pieces = rest[: min(count, most) or 1], False
         try:
-            is_in_pieces = is_in_pieces and put_in_pieces is not None and await put_in_pieces(some[0])
-            if not is_in_pieces:
+            if put_in_pieces is not None and not count:
+                is_in_pieces = True
+                await put_in_pieces(some[0])
+            else:
                 with size.measuring(sum(map(size_of, some))):
                     await put(some)
             most = min(2 * most, len(files))
@@ -90,11 +89,11 @@ async def send_in_pieces(
     *,
     offset: int,
     put: Callable[[int, bytes], Awaitable[object]],
-    received: Callable[[], Awaitable[int | None]],
+    received: Callable[[], Awaitable[int]],
     advance: Callable[[int], object] = lambda _bytes: None,
 ) -> None:
     """Send a file from `offset` on. `put` sends one piece, and `received` asks the node where to continue."""
-    retries, size, restarts, furthest = retries_of(client), line_of(client).upload_size, 0, 0
+    retries, size, restarts, furthest = client.retries(), client.upload_size, 0, 0
     while offset < size_bytes:
         offset = 0 if offset < HEAD_BYTES else offset
         piece = await in_thread(_read, stream, offset, min(size.value, PIECE_BYTES))
@@ -109,7 +108,7 @@ async def send_in_pieces(
                 restarts += 1
             else:
                 await retries.pause_or_raise(error)
-            before, offset = offset, await received() or 0
+            before, offset = offset, await received()
             if offset < before and not is_lost and (restarts := restarts + 1) > RESTARTS_MAX:
                 raise
         advance(max(offset - furthest, 0))
@@ -139,20 +138,18 @@ async def attach_in_pieces(
     )
 
 
-async def image_in_pieces(client: NodeApi, digest: bytes, data: bytes) -> bool:
-    """Upload an image file in pieces. Return False if the node is too old to accept pieces."""
+async def image_in_pieces(client: NodeApi, digest: bytes, data: bytes) -> None:
+    """Upload an image file in pieces."""
     file = RecordedFile(digest=digest, size_bytes=len(data))
     put, received = partial(client.put_object_piece, file), partial(client.received_object_bytes, file)
-    if (offset := await received()) is None:
-        return False
+    offset = await received()
     await send_in_pieces(client, io.BytesIO(data), len(data), offset=offset, put=put, received=received)
-    return True
 
 
 async def statement_in_pieces(client: NodeApi, statement: Statement) -> bool:
     """Upload a statement in pieces. The caller must then submit it with `submit_uploaded`.
 
-    Return False if the statement is too small to split, or if the node does not accept pieces.
+    Return False if the statement is too small to split, or if the node or a proxy refuses the pieces.
     """
     data, put = statement.encode(), partial(client.put_statement_piece, statement.id)
     received = partial(put, 0, b"")

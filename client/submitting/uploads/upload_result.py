@@ -23,7 +23,7 @@ PRIVATE: Final = "a private batch"
 NOT_PUBLISHED: Final = "the files are not published"
 
 ATTACHMENTS_HELD: Final = "held"
-TAKES_NO_ATTACHMENTS: Final = "this node takes none; it must store images, and be newer than release 0.8.0"
+TAKES_NO_ATTACHMENTS: Final = "this node takes none; it must store images"
 ONLY_LIST_HELD: Final = "only the file list was asked for"
 LABELS_HELD: Final = "held"
 LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
@@ -31,12 +31,12 @@ LABELS_NOT_TAKEN: Final = "not uploaded, because this node takes no labels"
 LABELS_REFUSED: Final = "not uploaded: "
 """Precedes the node's own message."""
 _OLD_SENTENCES: Final = {
-    f"^{LABELS_NOT_TAKEN}|{TAKES_NO_ATTACHMENTS}$": Failure.NOT_TAKEN,
+    f"^{LABELS_NOT_TAKEN}|{TAKES_NO_ATTACHMENTS}": Failure.NOT_TAKEN,
     f"^{LABELS_REFUSED}oversized:": Failure.TOO_LARGE,
     r"with status (?!408)[34]\d\d by a server that is not a facechain node": Failure.BLOCKED,
     "is missing or changed": Failure.UNREADABLE,
 }
-"""The failures that the receipts of releases up to 0.9.0 state only in a sentence."""
+"""The failures that some stored receipts state only in a sentence."""
 _NOT_DUE: Final = frozenset({Failure.NOT_TAKEN, Failure.ERASED, Failure.WITHDRAWN})
 """The failures that mean the node is not supposed to have the files. The command still succeeds."""
 _ERRORS: Final = {

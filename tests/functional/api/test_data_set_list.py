@@ -253,7 +253,9 @@ def test_command_pages_marks_withdrawals_and_escapes_the_nodes_text(capsys, tmp_
 
 def test_node_without_the_routes_is_explained(capsys, tmp_path):
     with ApiThread(make_genesis(heartbeat_ms=0), detect_only=True) as node:
-        assert "0.6.0" in failure(capsys, "list", "--api", node.url, "--data-dir", str(tmp_path))[1]
+        assert (
+            "only checks images" in failure(capsys, "list", "--api", node.url, "--data-dir", str(tmp_path))[1]
+        )
         with NodeClient(node.url) as client, pytest.raises(RefusedError, match="all 64 digits"):
             client.ask(lambda api: api.batch_ids("ab" * 6))
 

@@ -12,7 +12,6 @@ from PIL import Image, ImageOps
 
 from facechain.cli.main import run
 from facechain.client import NodeClient
-from facechain.client.auditing.image.image_reading import read_image
 from facechain.client.base.low_level_client import NodeApi
 from facechain.media.pixels.pixel_hashing import file_hash
 from support.api_thread import ApiThread
@@ -115,38 +114,6 @@ def test_a_proof_holds_for_the_same_pixels_with_opaque_alpha(image_node, tmp_pat
     output(capsys, "audit", str(original), "--proof", str(proof))
     assert run(["verify", str(copy), str(proof)]) == 0
     assert "same pixels, but the file was re-encoded" in report(capsys)
-
-
-class OldNode(NodeApi):
-    """Asks as a client of a node that knows one perceptual hash in a request."""
-
-    async def get(self, path: str, query: Any = None) -> Any:
-        known = {name: value for name, value in (query or {}).items() if not name.startswith("also")}
-        answer = await super().get(path, known)
-        if path.startswith("/v1/looks/"):
-            del answer["also"]
-            for match in answer["matches"]:
-                del match["look"]
-        return answer
-
-
-def test_a_node_of_the_first_release_is_asked_about_one_reading_after_another(
-    image_node: ApiThread, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    output(capsys, *submit(images(tmp_path / "faces", 2)))
-    picture = Image.open(io.BytesIO(make_picture(1).data)).convert("RGB")
-    data = coded(ImageOps.mirror(picture), "PNG")
-    with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
-        expected = client.audit(data)
-    monkeypatch.setattr("facechain.client.base.api_tokens.NodeApi", OldNode)
-    with NodeClient(image_node.url, network=image_node.genesis.network_id.hex()) as client:
-        found = client.audit(data)
-    assert found.likeness == expected.likeness
-    assert found.likeness is not None
-    assert (found.result, found.likeness.change) == ("altered", "mirrored")
-    assert found.image == read_image(data, "image")
-    assert found.image is not None
-    assert found.image.pixels is None
 
 
 class PartlySearchingNode(NodeApi):

@@ -61,13 +61,6 @@ def command(reader, capsys):
     return command
 
 
-@pytest.fixture(params=["this release", "0.10.0"])
-def _each_release(request, monkeypatch):
-    """Release 0.10.0 ignores the parameter `height`."""
-    if request.param == "0.10.0":
-        monkeypatch.setattr(NodeApi, "checkpoint_descent", lambda self, _: self.checkpoint_proofs())
-
-
 def causes(audit):
     return {reason.cause for reason in audit.judgement.reasons}
 
@@ -76,7 +69,6 @@ def advice(audit):
     return " ".join(reason.remedy for reason in audit.judgement.reasons)
 
 
-@pytest.mark.usefixtures("_each_release")
 @pytest.mark.parametrize("picture", [OLD, UNKNOWN], ids=["found", "not found"])
 def test_every_audit_updates_the_checkpoint(lab, reader, picture):
     reader.audit(lab, OLD)
@@ -88,7 +80,6 @@ def test_every_audit_updates_the_checkpoint(lab, reader, picture):
     )
 
 
-@pytest.mark.usefixtures("_each_release")
 @pytest.mark.parametrize("kept", [1_000, 3])
 def test_healed_split_gives_a_newcomers_answer(servers, lab, reader, command, monkeypatch, *, kept):
     monkeypatch.setattr(trust_store, "HEADERS_KEPT", kept)
@@ -132,7 +123,6 @@ def test_conflicting_headers_of_an_earlier_release_are_dropped(servers, lab, rea
     assert reader.audit(lab, lab.register(4)).result is Result.VERIFIED
 
 
-@pytest.mark.usefixtures("_each_release")
 @pytest.mark.parametrize("blocks", [1, 30])
 @pytest.mark.parametrize("fork", ["restored", "revoked keys", "no checkpoint"])
 def test_only_the_remembered_administrators_get_the_step_that_accepts(

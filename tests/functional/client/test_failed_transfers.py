@@ -3,7 +3,6 @@
 import asyncio
 import ssl
 from contextlib import asynccontextmanager, suppress
-from pathlib import Path
 
 import pytest
 from aiohttp import web
@@ -13,13 +12,10 @@ from facechain.cli.main import run
 from facechain.client import NodeApi, UnreachableError, UploadResult, UploadState
 from facechain.client.base import proxy_tunnel, retries
 from facechain.client.submitting.batch_upload import BatchUpload
-from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.request import SubmitRequest
-from facechain.client.submitting.submitter import Submitter
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.keys.keystore import Keystore
-from support.chain import PRODUCER, SUBMITTER
+from support.chain import PRODUCER
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 from support.live_folders import contents_in
@@ -170,19 +166,6 @@ def test_receipt_of_an_earlier_release_is_read_by_its_sentences(labels, state, i
     assert {(item.labels_state, item.is_refusal_lasting) for item in (result, reworded)} == {
         (state, is_lasting)
     }
-
-
-async def test_subclass_may_use_the_names_that_were_added_later(image_node):
-    class Patient(NodeApi):
-        retries, upload_size, persistent_for = 3, property(lambda _: 100), None
-
-    async with Patient(image_node.url, token=image_node.token) as client:
-        submitter = Submitter(
-            client=client, outbox=Outbox(Path("outbox")), open_key=lambda: SUBMITTER, timeout_seconds=60
-        )
-        request = SubmitRequest(images=write_tree("ours", SET), publish_folder=True, author=SUBMITTER.public)
-        receipt = await submitter.send(request)
-    assert receipt.objects == {"sent": 3, "attachments": "held"}
 
 
 @asynccontextmanager

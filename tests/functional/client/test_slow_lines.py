@@ -15,10 +15,8 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import Statement
 from facechain.media.dataset.attachments import RecordedFile
-from facechain.node.api import middleware
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.api.handlers import write_handlers
 from facechain.node.wire import stall_limit
 from support.api import serve
 from support.commands import output
@@ -181,18 +179,6 @@ def test_submit_and_resume_fail_until_the_files_get_through(image_node, capsys, 
             assert run([*command, "--api", line.url]) == UnreachableError.exit_code
         assert capsys.readouterr().out.startswith("UPLOAD FAILED: ")
     assert "transfer_error" not in output(capsys, "submit", "--resume")["receipts"][0]["objects"]
-
-
-def test_node_without_pieces_and_ranges_gets_and_sends_whole_files(image_node, capsys, monkeypatch):
-    def without_query(request):
-        return write_handlers.put_object(request.clone(rel_url=request.path))
-
-    monkeypatch.setattr(write_handlers, "put_image_piece", without_query)
-    monkeypatch.setattr(middleware, "with_range", lambda *_: None)
-    link = output(capsys, *submit(folder := noise(1, 400), "--wait", "1"))["link"]
-    with SlowLine(image_node.server.port, mean_bytes_between_drops=500_000, seed=1) as line:
-        output(capsys, "fetch", link, "--api", line.url, "--out", "copy")
-    assert (line.drops, contents(Path("copy/images"))) == (1, contents(folder))
 
 
 def test_pieces_count_against_the_quota_and_go_with_their_image(tmp_path):

@@ -29,7 +29,7 @@ from facechain.system.files.temporary import is_temporary
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.pictures import make_picture
-from support.relay import as_release_0_5, refusal, relay
+from support.relay import refusal, relay, without_bulk_downloads
 from support.submitting import images
 
 pytestmark = pytest.mark.usefixtures("image_node")
@@ -328,7 +328,9 @@ def test_files_that_cannot_be_generated_exactly_come_from_the_nodes_peers(regist
     assert files("faces") == files("batch")
 
 
-@pytest.mark.parametrize("change", [lambda _, body: body, as_release_0_5], ids=["current", "0.5.0"])
+@pytest.mark.parametrize(
+    "change", [lambda _, body: body, without_bulk_downloads], ids=["in bulk", "one by one"]
+)
 def test_group_of_mixed_formats_and_sizes_arrives_over_several_responses(change, monkeypatch):
     monkeypatch.setattr("facechain.node.api.handlers.bulk_downloads.RESPONSE_BYTES", 4_000)
     folder = images(Path("plain"))

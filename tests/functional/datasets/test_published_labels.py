@@ -267,7 +267,7 @@ def test_wrong_file_from_a_node_fails_and_an_older_node_has_none(batch):
     assert "not have the published labels" in older.warnings[0]
 
 
-def test_submit_to_an_older_node_registers_the_images_and_warns(batch, monkeypatch):
+def test_submit_to_a_node_without_labels_registers_the_images_and_warns(batch, monkeypatch):
     routes = tuple(route for route in http_server.ROUTES if not route.path.endswith("/labels"))
     monkeypatch.setattr(http_server, "ROUTES", routes)
     older = serve(monkeypatch, Path("older").absolute())

@@ -8,7 +8,7 @@ import pytest
 
 from facechain.client.base.checkpoint_status import Checkpoints
 from facechain.node.maintenance.doctor_quorum_checks import examine_decisions
-from support.governance import ALICE, BOB, LAB, NEW, governance
+from support.governance import ALICE, LAB, NEW, governance
 
 
 @pytest.fixture
@@ -52,20 +52,6 @@ def test_a_witness_of_release_0_10_finds_a_vote_at_each_of_its_heights(net):
         new = replace(old, removals=frozenset(draw.sample(range(1, 65), 9)))
         before, now = (set(item.due(ALICE.public, every=64, depth=6)) for item in (old, new))
         assert before | new.removals <= now
-
-
-def test_an_older_witness_completes_the_quorum_for_a_registration_before_a_withdrawal(net):
-    net.register(LAB, 1)
-    registered = net.height
-    net.json("retract 1.png --reason wrong --key lab --wait 1")
-    for height in due(net):
-        net.json(f"checkpoint create {height} --key alice --wait 1")
-    older = {
-        name: value for name, value in net.get("checkpoints").items() if name not in {"removals", "disputes"}
-    }
-    for height in Checkpoints.of(older).due(BOB.public, every=64, depth=0):
-        net.json(f"checkpoint create {height} --key bob --wait 1")
-    assert net.get("checkpoints")["checkpoint"]["height"] == registered
 
 
 @pytest.mark.parametrize("has_ended", [False, True])

@@ -159,11 +159,11 @@ def contents(wheel: Path) -> dict[str, bytes]:
         return {name: archive.read(name) for name in archive.namelist()}
 
 
-def test_a_users_type_checker_knows_the_client_by_both_names(base: Environment, tmp_path: Path) -> None:
+def test_a_users_type_checker_knows_the_clients_types(base: Environment, tmp_path: Path) -> None:
     pytest.importorskip("mypy")
     (tmp_path / "program.py").write_text(
         "import facechain.client\n"
-        "from facechain.node.client import NodeClient\n"
+        "from facechain.client import NodeClient\n"
         "same: type[facechain.client.NodeClient] = NodeClient\n"
         "wrong: int = NodeClient()\n"
     )

@@ -45,7 +45,7 @@ def test_a_copy_without_metadata_leads_to_the_registration(model, image_node, tm
         "1",
         "--clusters",
         "1",
-        "--checkpoint",
+        "--generator",
         str(model),
         "--out",
         str(tmp_path / "batch"),
@@ -66,7 +66,7 @@ def test_a_copy_without_metadata_leads_to_the_registration(model, image_node, tm
     assert layers["watermark"]["result"] == "altered"
     assert "image 1 of batch" in layers["watermark"]["says"]
     assert (
-        output(capsys, "audit", str(face), "--regenerate", "--checkpoint", str(model))["regenerated"] is True
+        output(capsys, "audit", str(face), "--regenerate", "--generator", str(model))["regenerated"] is True
     )
     (batch,) = made["receipt"]["batches"]
     assert run(["compliance", batch, "--json"]) == 2

@@ -14,7 +14,6 @@ from facechain.client.marking.queue_move_after_key_rotation import KeyLineage
 from facechain.client.submitting import key_rotation_lookup
 from facechain.client.submitting.statement_sender import StatementSender
 from facechain.consensus.base.signing import LedgerKey
-from facechain.node.api.handlers import read_handlers
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
 from support.chain import PRODUCER, SUBMITTER
@@ -290,21 +289,3 @@ async def test_what_was_signed_in_advance_is_delivered_without_the_key(
     assert batches == [1, 2, 1]
     await asyncio.to_thread(image_node.seal)
     assert [await asyncio.to_thread(authors, image_node, item) for item in marked] == [[SUBMITTER.public]] * 3
-
-
-@pytest.mark.parametrize("is_old", [True, False])
-def test_a_node_that_ignores_unpublished_batches_and_erasures_is_named(
-    image_node, capsys, tmp_path, monkeypatch, is_old
-):
-    if is_old:  # its status has no field "uploads"
-        answer = read_handlers.web.json_response
-
-        def as_old_node(*content, **options):
-            return answer(*({k: v for k, v in item.items() if k != "uploads"} for item in content), **options)
-
-        monkeypatch.setattr(read_handlers.web, "json_response", as_old_node)
-    receipt = output(capsys, *submit(images(tmp_path / "images"), "--unpublished"))
-    assert any("not support unpublished batches" in text for text in receipt["warnings"]) == is_old
-    for target in (str(tmp_path / "images/00000000.png"), receipt["batches"][0]):
-        warnings = output(capsys, "erase", target, "--key", "sam")["warnings"]
-        assert any("not support erasure" in text for text in warnings) == is_old

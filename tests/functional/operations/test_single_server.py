@@ -14,8 +14,8 @@ from facechain.cli.common import key_files_and_passphrases
 from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
 from facechain.cli.main import run
 from facechain.client.base.errors import ClientError
-from facechain.client.base.links import is_local_link
 from facechain.client.base.low_level_client import NodeApi
+from facechain.client.base.node_url import is_local_link
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.base import events
 from facechain.node.keys.keystore import Keystore

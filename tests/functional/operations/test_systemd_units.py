@@ -17,8 +17,8 @@ from facechain.cli import next_steps
 from facechain.cli.common.output import say, say_error, say_warning
 from facechain.cli.main import run
 from facechain.cli.testnet.process import clean_environment
+from facechain.client.base.connection_errors import START_THE_NODE
 from facechain.client.base.errors import UnreachableError
-from facechain.client.base.node_requests import START_THE_NODE
 from support.commands import failure, output
 from support.deadline import wait_until
 from support.manual import shell_steps_of

@@ -127,7 +127,7 @@ def test_stated_terms_are_added_to_those_of_a_folder(images, capsys):
     assert CELEBA_TERMS in Path("batch/README.md").read_text()
 
 
-@pytest.mark.parametrize("known_to", ["seeds", "outbox", "node", "older node"])
+@pytest.mark.parametrize("known_to", ["seeds", "outbox", "node"])
 def test_a_sample_does_not_publish_a_private_seed_until_its_file_is_removed(
     known_to, silent, data_dir, monkeypatch, capsys
 ):
@@ -145,7 +145,6 @@ def test_a_sample_does_not_publish_a_private_seed_until_its_file_is_removed(
 
     async def noting(client, path, *arguments, **options):
         asked.append(path)
-        path = path.replace("/seeds/", "/no-such-route/") if known_to == "older node" else path
         return await get(client, path, *arguments, **options)
 
     monkeypatch.setattr(NodeApi, "get", noting)

@@ -41,7 +41,7 @@ def trained(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
 def produce(trained: dict[str, Path], out: Path) -> list[str]:
     return [
         *("produce", "--no-submit", "--json", "--seed", "ray"),
-        *("--checkpoint", str(trained["run"]), "--reference", str(trained["faces"])),
+        *("--generator", str(trained["run"]), "--reference", str(trained["faces"])),
         *("--false-match-rate", "1e-4", "--holdout-share", "0.5"),
         *("--count", str(IMAGES), "--micro-batch", "4", "--clusters", "5"),
         *("--store", str(out.with_name(out.name + "-store")), "--out", str(out), "--device", "cpu"),

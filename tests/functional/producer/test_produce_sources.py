@@ -124,7 +124,7 @@ def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explo
     assert r"research only, see \<b\>\[x\](y)\</b\>" in text
 
     image = "batch/images/00000001.png"
-    found = output(capsys, "audit", image, "--regenerate", "--checkpoint", "style.onnx")
+    found = output(capsys, "audit", image, "--regenerate", "--generator", "style.onnx")
     provenance = found["claims"][0]["story"]
     assert (found["exact"], provenance["terms"], provenance["model"]["name"]) == (True, terms, "style")
     assert provenance["cluster"] == table()[1]["cluster"]
@@ -232,7 +232,6 @@ def test_options_that_do_not_fit_the_source_are_explained(capsys):
         ((*folder, "--per-person", "2"), "only a portrait generator"),
         ((*folder, "--terms", "a\nb"), "single line"),
         (("--generator", "g.onnx", "--with", "sex=male"), "use --generator portraits"),
-        (("--generator", "g.onnx", "--checkpoint", "g.onnx"), "only --generator"),
         (("--generator", "g.onnx", "--count", "3", "--clusters", "125"), "more clusters than images"),
         (("--generator", "portraits", "--with", "sex=f"), "choose from female, male"),
     ):

@@ -21,7 +21,7 @@ from support.submitting import images, serve, submit
 
 
 def lag(monkeypatch, answers):
-    """Make the next `answers` offer the number 0, as release 0.8.0 does if a block arrives while it answers."""
+    """Make the next `answers` offer the number 0."""
     account, left = NodeApi.account, [True] * answers
 
     async def stale(client, key):
@@ -56,12 +56,6 @@ def restore(monkeypatch, tmp_path):
 
 def resumed(capsys):
     return [item["batch"] for item in output(capsys, "submit", "--resume")["receipts"]]
-
-
-def test_new_command_does_not_believe_one_stale_answer(publish, image_node, monkeypatch):
-    publish(0)
-    lag(monkeypatch, 1)
-    assert (publish(1)["complete"], len(image_node.node.equivocations)) == (True, 0)
 
 
 async def test_client_remembers_the_number_that_it_used(image_node, monkeypatch):

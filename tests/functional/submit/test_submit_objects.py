@@ -1,4 +1,4 @@
-"""The images of a batch, handed to nodes that take many at once and to older ones."""
+"""The images of a batch are uploaded, and uploaded again if the node loses them."""
 
 import shutil
 from pathlib import Path
@@ -7,21 +7,14 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client.submitting.uploads import file_upload
-from facechain.node import http_server
 from support.commands import Capture, failure, output
 from support.submitting import images, serve, submit
 
-MANY = {"/v1/objects", "/v1/objects/missing"}
 
-
-@pytest.mark.parametrize("is_old", [False, True])
 def test_images_go_up_and_an_upload_goes_on(
-    data_dir: Path, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch, *, is_old: bool
+    data_dir: Path, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(file_upload, "GROUP_IMAGES", 2)
-    if is_old:
-        routes = tuple(route for route in http_server.ROUTES if route.path not in MANY)
-        monkeypatch.setattr(http_server, "ROUTES", routes)
     path, held = images(tmp_path / "images", 3), tmp_path / "objects"
     node = serve(monkeypatch, held)
     try:

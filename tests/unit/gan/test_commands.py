@@ -105,9 +105,9 @@ def test_a_signal_ends_training_with_a_checkpoint(sent: int, tmp_path: Path) -> 
     told = json.loads(output)
     assert not told["finished"]
     assert told["images_seen"] > 0
-    images = invoke("generate", "--count", 1, "--out", tmp_path / "out", "--checkpoint", tmp_path / "run")
+    images = invoke("generate", "--count", 1, "--out", tmp_path / "out", "--generator", tmp_path / "run")
     assert f"unfinished: it has seen {told['images_seen']:,} of 400,000 images" in images.stderr
-    places = ("--out", tmp_path / "batch", "--checkpoint", tmp_path / "run", "--data-dir", tmp_path / "data")
+    places = ("--out", tmp_path / "batch", "--generator", tmp_path / "run", "--data-dir", tmp_path / "data")
     assert "unfinished" in invoke("produce", "--count", 8, "--clusters", 2, "--no-submit", *places).stderr
 
 
@@ -164,7 +164,7 @@ def test_from_faces_to_a_batch_folder(tmp_path: Path) -> None:
         "1",
         "--out",
         tmp_path / "out",
-        "--checkpoint",
+        "--generator",
         tmp_path / "run",
     )
     assert images["images"] == 20
@@ -177,7 +177,7 @@ def test_from_faces_to_a_batch_folder(tmp_path: Path) -> None:
     batch = done(
         "produce",
         *("--count", "20", "--clusters", "5", "--seed", "1", "--out", tmp_path / "batch", "--no-submit"),
-        *("--checkpoint", tmp_path / "run", "--store", tmp_path / "store"),
+        *("--generator", tmp_path / "run", "--store", tmp_path / "store"),
         *("--reference", data, "--holdout-share", "0.4", "--false-match-rate", "1e-4"),
     )
     assert batch["filter"] == "top-1-similarity"
@@ -242,7 +242,7 @@ def test_dry_run_prints_the_configuration_and_writes_nothing(tmp_path: Path) -> 
         ("train", ["--data", "empty", "--out", "run", "--preset", "tiny"]),
         ("train", ["--data", "missing"]),
         ("train", ["--dry-run", "--set", "batch=many"]),
-        ("generate", ["--count", "1", "--out", "out", "--checkpoint", "empty"]),
+        ("generate", ["--count", "1", "--out", "out", "--generator", "empty"]),
         ("cluster", ["--images", "empty", "--out", "out"]),
         ("produce", ["--out", "batch"]),
         ("produce", ["--out", "batch", "--no-submit", "--model-statement", "abc"]),

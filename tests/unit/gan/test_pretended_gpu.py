@@ -65,7 +65,7 @@ def test_a_filtered_batch_is_rendered_on_the_card_in_float32(data, run_folder, t
     reference = ("--reference", data, "--false-match-rate", "1e-4", "--holdout-share", "0.3")
     batch = ("--count", "8", "--clusters", "2", "--micro-batch", "8", "--seed", "1", "--no-submit")
     places = (
-        "--checkpoint",
+        "--generator",
         str(run_folder),
         "--out",
         str(tmp_path / "batch"),
@@ -86,7 +86,7 @@ def test_an_evaluation_runs_all_its_networks_on_the_card(data, run_folder, capsy
         output(
             capsys,
             "evaluate",
-            "--checkpoint",
+            "--generator",
             str(run_folder),
             "--data",
             data,
@@ -102,7 +102,7 @@ def test_an_onnx_generator_is_evaluated_although_only_torch_can_use_the_card(dat
     generator = str(write_generator(tmp_path / "generator.onnx", side=16))
     with pretend_cuda():
         result = output(
-            capsys, "evaluate", "--checkpoint", generator, "--data", data, "--count", "10", "--no-distances"
+            capsys, "evaluate", "--generator", generator, "--data", data, "--count", "10", "--no-distances"
         )
     assert [speed["batch"] for speed in result["speed"]] == [1, 8, 64]
 
@@ -134,7 +134,7 @@ def test_a_feature_network_gives_the_same_features_on_a_card():
 
 def test_auto_skips_a_card_that_cannot_compute(run_folder, tmp_path, caplog):
     with pretend_cuda(TOO_OLD) as machine:
-        assert run(["generate", "--checkpoint", str(run_folder), "--count", "2", "--out", str(tmp_path)]) == 0
+        assert run(["generate", "--generator", str(run_folder), "--count", "2", "--out", str(tmp_path)]) == 0
     assert set(machine.convolutions) == {"cpu"}
     assert "cannot use GPU 0 (CUDA error: no kernel image" in caplog.text
     assert ("device", "cpu") in read_stages(tmp_path / "stage.json")[-1].details

@@ -194,6 +194,12 @@ def test_without_the_extra_it_is_named(
     assert "'c2pa' extra with `" in capsys.readouterr().err
 
 
+def test_a_damaged_gif_in_a_folder_is_an_error(folder, root, capsys):
+    (folder / "cut.gif").write_bytes(b"GIF89a")
+    assert run(["mark", str(folder), "--out", str(folder.parent / "out")]) == 3
+    assert "cut.gif" in capsys.readouterr().err
+
+
 def test_files_that_stay_behind_are_named(folder, root, capsys):
     assert run(["mark", str(folder), "--out", str(folder.parent / "out")]) == 0
     assert f"{folder}: left out: names.txt\n" in capsys.readouterr().err

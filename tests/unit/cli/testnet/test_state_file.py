@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from facechain.cli.errors import NotFoundError, UsageError
-from facechain.cli.testnet.process import ProcessId
 from facechain.cli.testnet.state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names
+from facechain.system.processes import ProcessId
 
 
 @pytest.fixture

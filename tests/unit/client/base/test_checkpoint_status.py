@@ -39,6 +39,10 @@ def board(
             "checkpoint": name,
             "administrators": [key.hex() for key in administrators],
             "administrators_changed": list(changes),
+            "registrations": [],
+            "other_votes": [],
+            "removals": [],
+            "disputes": [],
             "blocks": [
                 {"height": at, "hash": block_hash(at).hex(), "approvals": [key.hex() for key in keys]}
                 for at, keys in sorted(votes.items(), reverse=True)

@@ -34,7 +34,7 @@ async def told(request: web.Request) -> web.Response:
 async def test_requests_share_a_connection_and_those_at_one_time_do_not(serve: Serve) -> None:
     async with NodeApi(await serve(told)) as client:
         first = await client.get("/a", {"peer": "[::1]:80", "name": "ä &"})
-        second = await client.call("POST", "/b", content={"x": 1})
+        second = await client.call("POST", "/v1/look-ups", content={"x": 1})
         both = await asyncio.gather(client.get("/c"), client.get("/d"))
     assert first["path"] == "/a?peer=%5B%3A%3A1%5D%3A80&name=%C3%A4+%26"
     assert (second["from"], second["body"]) == (first["from"], '{"x": 1}')

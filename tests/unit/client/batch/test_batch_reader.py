@@ -478,6 +478,13 @@ def test_a_private_batch_among_other_files_does_not_become_public(tmp_path: Path
     assert len(read_batch(folder / "monday" / "images").records) == 5
 
 
+def test_a_damaged_gif_stops_the_batch(tmp_path: Path) -> None:
+    (tmp_path / "0.png").write_bytes(make_png(0))
+    (tmp_path / "cut.gif").write_bytes(b"GIF89a")
+    with pytest.raises(BatchRejected, match=r"cut\.gif"):
+        read_batch(tmp_path)
+
+
 def test_a_gif_is_an_image_of_the_batch(tmp_path: Path) -> None:
     (tmp_path / "0.png").write_bytes(make_png(1))
     (tmp_path / "misnamed.gif").write_bytes(make_png(2))

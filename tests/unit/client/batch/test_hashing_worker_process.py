@@ -12,9 +12,10 @@ from facechain.client.batch import parallel_hashing as images_module
 from facechain.client.batch.batch_reader import read_batch
 from facechain.client.batch.batch_rejection import BatchFolderSource, BatchRejected
 from facechain.client.batch.decode_and_hash import examine_names
-from facechain.client.batch.hashing_worker_process import HashingWorker, can_start
+from facechain.client.batch.hashing_worker_process import HashingWorker
 from facechain.media.marks.source_type_writer import COMPOSITE, with_source
 from facechain.system.workers import worker_pool
+from facechain.system.workers.python_process import can_start
 from support.registry import make_png
 
 NAMES = ("a.png", "b\n.png", "c.bmp", "damaged.png", "ü.png")

@@ -11,7 +11,6 @@ from facechain.client import CheckFailedError
 from facechain.client.marking import watermark_counter
 from facechain.client.marking.issued_watermarks_file import has_issued
 from facechain.client.marking.queue import (
-    RUN_NUMBERS,
     BacklogLimits,
     BatchKey,
     ImageQueue,
@@ -19,6 +18,7 @@ from facechain.client.marking.queue import (
     keys_with_backlog,
     queue_folder,
 )
+from facechain.client.marking.watermark_counter import RUN_NUMBERS
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication

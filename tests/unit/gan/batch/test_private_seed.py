@@ -31,7 +31,7 @@ def test_numbers_texts_and_patterns_are_not_random(seed):
     ],
 )
 def test_a_private_batch_warns_unless_its_seed_is_random(options, is_warned, run_folder, tmp_path):
-    places = ("--checkpoint", run_folder, "--out", tmp_path / "batch", "--store", tmp_path / "store")
+    places = ("--generator", run_folder, "--out", tmp_path / "batch", "--store", tmp_path / "store")
     arguments = (*places, "--count", 2, "--clusters", 1, "--no-submit", "--json", *options)
     result = CliRunner().invoke(produce, list(map(str, arguments)))
     assert result.exit_code == 0, (result.output, result.exception)

@@ -52,7 +52,7 @@ def test_a_batch_is_produced_with_its_expressions(
 ) -> None:
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
     out = tmp_path / "batch"
-    arguments = ["--count", "6", "--clusters", "2", "--checkpoint", run_folder, "--no-submit", "--out", out]
+    arguments = ["--count", "6", "--clusters", "2", "--generator", run_folder, "--no-submit", "--out", out]
     result = CliRunner().invoke(
         produce, [str(item) for item in (*arguments, "--expression", "--seed", "5", "--json")]
     )

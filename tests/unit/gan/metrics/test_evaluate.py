@@ -85,7 +85,7 @@ def test_a_training_state_of_another_run_is_not_asked(run_folder: Path, cpu: Dev
 
 def test_the_command_writes_document_pictures_and_stage(run_folder: Path, tmp_path: Path) -> None:
     data = write_zip(made_faces(people=20, per_person=3, seed=1), tmp_path / "strangers.zip")
-    arguments = ["--checkpoint", run_folder, "--data", data, "--count", 10, "--holdout-share", 0.4]
+    arguments = ["--generator", run_folder, "--data", data, "--count", 10, "--holdout-share", 0.4]
     arguments += ["--rounds", 0, "--out", tmp_path / "out", "--device", "cpu", "--json"]
     result = CliRunner().invoke(command, [str(item) for item in arguments])
     assert result.exit_code == 0, result.exception

@@ -28,11 +28,11 @@ def test_figures_of_an_earlier_evaluation_stay_beside_the_new_ones(
     run_folder: Path, data: Path, tmp_path: Path
 ) -> None:
     first, second, third = tmp_path / "first", tmp_path / "second", tmp_path / "third"
-    started = run_command("--checkpoint", run_folder, "--data", data, "--count", 10, "--out", first)
+    started = run_command("--generator", run_folder, "--data", data, "--count", 10, "--out", first)
     assert started.exit_code == 0, started.exception
     alone = tmp_path / "alone.safetensors"
     alone.write_bytes((run_folder / "generator.safetensors").read_bytes())
-    arguments = ("--checkpoint", alone, "--data", data, "--count", 12, "--no-distances")
+    arguments = ("--generator", alone, "--data", data, "--count", 12, "--no-distances")
     bare = json.loads(run_command(*arguments, "--out", second).stdout)
     assert not any(measure["name"].startswith("fd_") for measure in bare["measures"])
     assert isinstance(bare["discriminator"], str)
@@ -50,7 +50,7 @@ def test_figures_of_an_earlier_evaluation_stay_beside_the_new_ones(
 
 
 def test_an_evaluation_of_something_else_is_not_joined(run_folder: Path, data: Path, tmp_path: Path) -> None:
-    arguments = ("--checkpoint", run_folder, "--data", data, "--count", 10, "--no-distances")
+    arguments = ("--generator", run_folder, "--data", data, "--count", 10, "--no-distances")
     assert run_command(*arguments, "--out", tmp_path / "first").exit_code == 0
     other = run_command(*arguments, "--seed", 1, "--beside", tmp_path / "first")
     assert isinstance(other.exception, ReportError)
@@ -69,7 +69,7 @@ def test_faces_are_recognised_by_their_commitment_or_the_merge_warns(run_folder,
     monkeypatch.setattr("facechain.gan.metrics.evaluate.measure_speed", lambda *_: ())
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "mine"))
     other = write_zip(made_faces(people=20, per_person=3, seed=2), tmp_path / "other.zip")
-    first, arguments = tmp_path / "first", ("--checkpoint", run_folder, "--count", 10, "--no-distances")
+    first, arguments = tmp_path / "first", ("--generator", run_folder, "--count", 10, "--no-distances")
     document = json.loads(run_command(*arguments, "--data", other, "--out", first).stdout)
 
     def merged_with(faces):

@@ -189,7 +189,7 @@ def test_a_guarantee_per_image_states_the_epsilon_of_a_person_and_later_steps_us
     report, _ = invoke(privacy_report, out, "--data", data, "--generated", 8, "--no-verifier")
     assert report["warnings"] == result["warnings"]
     assert report["attacks"][0]["members"] == result["dp_records"]
-    options = ("--checkpoint", out, "--reference", data, "--holdout-share", SHARE, "--false-match-rate", 1e-4)
+    options = ("--generator", out, "--reference", data, "--holdout-share", SHARE, "--false-match-rate", 1e-4)
     places = ("--out", tmp_path / "batch", "--store", tmp_path / "store", "--no-submit")
     invoke(produce, "--count", 1, "--clusters", 1, *options, *places)
     people = load_generator(out / "generator.safetensors").config.people

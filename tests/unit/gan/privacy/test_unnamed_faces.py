@@ -53,7 +53,7 @@ def test_the_whole_way_without_names(tmp_path, capsys, cpu):
     assert report["measured"]["filter_planted_rejected"] == report["measured"]["filter_planted"]
 
     sources = (
-        f"--checkpoint={folder}",
+        f"--generator={folder}",
         f"--reference={data}",
         f"--data-dir={tmp_path / 'node'}",
         "--holdout-share=0.5",

@@ -91,7 +91,7 @@ def test_a_generator_that_saw_the_private_faces_is_not_public(part, run_folder, 
 
 def test_the_record_and_the_audit_say_what_the_guarantee_does_not_cover(cpu, tmp_path):
     data, out = write_zip(made_faces(people=40, per_person=1), tmp_path / "faces.zip"), tmp_path / "run"
-    options = "--preset ppsa-adapt --from embedded --images 16 --dp-epsilon 10 --holdout-share 0.5 --device cpu --json"
+    options = "--preset ppsa-adapt --from celeba-32 --images 16 --dp-epsilon 10 --holdout-share 0.5 --device cpu --json"
     done = CliRunner().invoke(train, ["--data", str(data), "--out", str(out), *options.split()])
     assert done.exit_code == 0, done.exception
     assert math.isclose(json.loads(done.stdout)["dp_epsilon"], 10, abs_tol=0.01)

@@ -37,7 +37,7 @@ def test_one_shared_image_in_a_zip_is_refused(part, run_folder, cpu, tmp_path):
 
 def test_a_generator_without_its_list_is_reported_and_each_averaged_one_is_checked(run_folder, tmp_path):
     alone = str(shutil.copy(run_folder / "generator.safetensors", tmp_path))
-    for name in (alone, "embedded"):
+    for name in (alone, "celeba-32"):
         (warning,) = open_start(name).check_overlap(FACES)
         assert "could not check" in warning
     with pytest.raises(PrivacyError):

@@ -24,7 +24,7 @@ from support.api import register, serve
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis
 from support.lone_node import LoneNode
 from support.pictures import make_picture, picture_batch
-from support.relay import as_release_0_5, refusal, relay
+from support.relay import refusal, relay
 from support.submitting import PAST_MS
 
 GENESIS = make_genesis(heartbeat_ms=0, time_ms=PAST_MS)
@@ -65,19 +65,18 @@ async def put_parts(node, key=SUBMITTER, indices=(0, 1, 2), pieces=PIECES):
     return ids
 
 
-@pytest.mark.parametrize("change", [honest, as_release_0_5])
-async def test_group_id_gives_all_parts_and_part_id_gives_one(served, read, change):
+async def test_group_id_gives_all_parts_and_part_id_gives_one(served, read):
     parts = await put_parts(served.node)
     await served.node.put(SUBMITTER, Retract(target=parts[0], record=0, reason="blurred"))
     await served.node.put(SUBMITTER, Retract(target=parts[1], record=1, reason="blurred"))
     await served.node.put(SUBMITTER, Erasure(batch=parts[2], record=2).payload())
     await served.node.seal()
-    batch = await read(GROUP, change)
+    batch = await read(GROUP)
     assert (batch.id, batch.result, len(batch)) == (GROUP, Result.VERIFIED, 9)
     assert [image.stem for image in batch.images() if image.is_withdrawn] == ["00000000", "00000004"]
     assert [image.stem for image in batch.images() if image.is_erased] == ["00000008"]
-    assert [part.id for part in (await read(parts[1], change)).parts] == [parts[1]]
-    assert [part.id for part in (await read(parts[1], change, whole=True)).parts] == parts
+    assert [part.id for part in (await read(parts[1])).parts] == [parts[1]]
+    assert [part.id for part in (await read(parts[1], whole=True)).parts] == parts
     assert (await served.get(f"/v1/batches/{GROUP.hex()}/parts"))["parts"] == [part.hex() for part in parts]
     assert (await served.get(f"/v1/batches/{parts[2].hex()}/withdrawals"))["erased"] == [2]
 

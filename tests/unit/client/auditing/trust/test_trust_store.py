@@ -49,7 +49,7 @@ def follow(node: ApiThread, store: TrustStore) -> tuple[TrustAnchors, list[tuple
     async def run() -> tuple[TrustAnchors, list[tuple[int, int]]]:
         async with Counting(node.url, token=node.token) as client:
             client.asked = []
-            return await store.follow(client, PICTURE.pixel_hash, node.genesis), client.asked
+            return await store.follow(client, node.genesis), client.asked
 
     return asyncio.run(run())
 
