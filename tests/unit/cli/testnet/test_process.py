@@ -20,8 +20,8 @@ from facechain.cli.testnet.process import (
     send,
     spawn,
     uninterrupted,
-    wait_for_end,
 )
+from facechain.system.processes import wait_for_end
 from support.deadline import wait_until
 
 SECONDS = 60
