@@ -61,8 +61,9 @@ from facechain.node.mining.staggered_start import has_mined_recent_blocks
 from facechain.node.mining.worker_pool import MiningWorkerPool
 from facechain.node.peers.networking_service import NetworkingService
 from facechain.node.peers.operator_commands import PeerAdmin
+from facechain.node.peers.unnamed_peers import check_peers_are_named
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.exposure import open_port_warning, who_gets_files
+from facechain.node.settings.exposure import who_gets_files
 from facechain.node.settings.last_start import note_mirror
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
@@ -218,6 +219,7 @@ class Node:
 
         Raises:
             StoreError: the store is in use, damaged, or of another version.
+            SettingsError: the node is closed to visitors, and the upgrade would cut it off from its peers.
             ChainMismatch: the store belongs to another network.
             LibraryMismatch: this machine's Ed25519 library would accept other signatures than the network.
         """
@@ -230,6 +232,7 @@ class Node:
         mark_if_lost(config.layout.store, has_run_before=(config.data_dir / CERTIFICATE_FILE).exists())
         with LmdbStore.open(config.layout.store) as store:
             chain = ActiveChain.open(store, genesis, policy, versions=versions)
+            check_peers_are_named(config, store)
             node = cls(config, keys, store, chain, register=register, marking=marking, witness=witness)
             record = FinalBlockRecord(config.layout, chain.network_id)
             node._final_blocks = FinalBlockWatch(
@@ -307,8 +310,6 @@ class Node:
         _log.info("network %s (%s)", self.chain.genesis.name, self.chain.network_id.hex())
         _log.info("peers at %s, API at http://%s", addresses.peer, addresses.api)
         _log.info("%s", who_gets_files(config, peer=addresses.peer, api=addresses.api))
-        if (warning := open_port_warning(config)) is not None:
-            _log.warning("%s; %s", *warning)
         if config.mirror:
             _log.info(
                 "this node is a mirror, and will remain one until you pass --no-mirror or set mirror = false"

@@ -204,6 +204,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     from facechain.client.base.api_tokens import ask_node
     from facechain.node.maintenance.doctor_checks import examine_peers, examine_uploads
     from facechain.node.maintenance.doctor_findings import good, problem
+    from facechain.node.maintenance.doctor_peer_checks import examine_turned_away
     from facechain.node.maintenance.doctor_quorum_checks import examine_decisions, examine_splits
     from facechain.node.maintenance.doctor_status_checks import examine_status
     from facechain.node.maintenance.find_and_stop_node import api_address
@@ -226,6 +227,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield good("node", f"{user} is running, at height {status['height']}, and responds at {api}")
     yield from _examine_problems(settings, status)
     connected, named = peers.get("peers", []), peers.get("named", [])
+    yield from examine_turned_away(settings, peers.get("turned_away", []))
     yield from examine_splits(connected, settings.data_dir)
     for finding in examine_status(status, settings.data_dir):
         yield _with_backup(finding, settings.layout) if finding.name == "final blocks" else finding

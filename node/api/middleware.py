@@ -17,6 +17,7 @@ from facechain.consensus.base.errors import ConsensusError
 from facechain.node.api.auth.admin_access import token_required
 from facechain.node.api.auth.cross_origin import check_own_origin
 from facechain.node.api.auth.named_tokens import Scope
+from facechain.node.api.auth.proxied_requests import OPERATOR_ROUTES, check_operator
 from facechain.node.api.auth.token_file import carries_token
 from facechain.node.api.base.error_responses import ApiProblem, problem_of, try_again
 from facechain.node.api.base.http_caching import not_modified_or, with_range
@@ -66,6 +67,8 @@ OPEN_POSTS: Final = frozenset(
 def _check_access(request: web.Request, context: ApiContext) -> None:
     """Raise `ApiProblem` 401 or 403 unless the request has the access that its route requires."""
     method = "GET" if request.method == "HEAD" else request.method
+    if _route_name(request) in OPERATOR_ROUTES:
+        check_operator(request, context.config.public_url, (context.config.token, context.config.admin.token))
     if (method, _route_name(request)) in ADMIN_ROUTES:
         check_own_origin(request, context.config.public_url)
         context.config.admin.check(request, context.config.tokens)

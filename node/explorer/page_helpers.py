@@ -6,13 +6,14 @@ import re
 import shlex
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from typing import Any, Final
+from typing import Any
 from urllib.parse import quote
 
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Handler
 
 from facechain.consensus.audit.not_found_reliability import why_cut_off
+from facechain.node.api.auth.proxied_requests import is_proxied
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.parameters import receiving_body
 from facechain.node.api.handlers.data_set_handlers import link_to, public_address
@@ -27,11 +28,6 @@ from .link_redirects import link_redirect
 from .rendering import render
 
 Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
-
-_PROXY_HEADERS: Final = (
-    *("Forwarded", "Via", "X-Real-IP"),
-    *("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Server"),
-)
 
 _partial_answers_before: ContextVar[int] = ContextVar("partial_answers_before")
 """The catalogue's count of partial answers when the request began. If it has grown, the page may lack entries."""
@@ -58,7 +54,7 @@ def network_page(request: web.Request) -> str:
     request passed a proxy, and otherwise to `/about`. This only chooses a link, and never grants access.
     """
     # By default, Apache and nginx both rewrite the host. Apache then adds headers, and nginx speaks HTTP/1.0.
-    if request.version < HttpVersion11 or any(name in request.headers for name in _PROXY_HEADERS):
+    if request.version < HttpVersion11 or is_proxied(request, context_of(request).config.public_url):
         return "about"
     host, port, *_ = request.get_extra_info("sockname") or ("", 0)
     return (

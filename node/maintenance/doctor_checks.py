@@ -24,7 +24,6 @@ from facechain.node.base.open_file_limit import RESERVED_DESCRIPTORS, raise_limi
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.repair_advice import add_peer_command, command_in, copy_from_backup, damaged_key
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.exposure import open_port_warning
 from facechain.node.settings.genesis_file import missing_genesis_advice, read_genesis
 from facechain.node.settings.network_filesystem_warning import SHARE_ADVICE, share_type
 from facechain.node.settings.run_as_data_dir_owner import owner_of, places_to_give, unusable_by
@@ -79,8 +78,6 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
     yield _disk(config)
     yield from _inodes(config)
     yield _descriptors(config)
-    if (exposed := open_port_warning(config)) is not None:
-        yield warning("access", *exposed)
     if config.mine:
         yield _mining_key(config)
     yield from _certificates(config)

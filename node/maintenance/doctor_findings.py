@@ -30,7 +30,6 @@ class DoctorFinding:
         return {"name": self.name, "state": self.state, "found": self.found, "cure": self.advice}
 
 
-
 def good(name: str, found: str) -> DoctorFinding:
     """Return the result of a check that found nothing wrong."""
     return DoctorFinding(name=name, state=CheckSeverity.GOOD, found=found)

@@ -1,4 +1,4 @@
-"""Says why a node is not connected to its configured peers, for `doctor` and `node status`."""
+"""Says why a node is not connected to its configured peers, and which peers it turns away, for `doctor` and `node status`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from facechain.consensus.base.display import counted
+from facechain.media.files.image_finder import join_names
+from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.exposure import admitting_line
 from facechain.node.settings.value_types import Endpoint
 
 from .doctor_findings import DoctorFinding, good, warning
@@ -31,6 +34,18 @@ def examine_named_peers(named: Sequence[Mapping[str, Any]]) -> Iterator[DoctorFi
                 f"{found}; last error: {error['reason']}" if count else f"{peer['peer']}: {error['reason']}"
             )
         yield warning("peer", found, (error and error["cure"]) or _ASK_OPERATOR)
+
+
+def examine_turned_away(config: NodeConfig, peers: Sequence[Mapping[str, str]]) -> Iterator[DoctorFinding]:
+    """Report the peers that a closed node has turned away. `peers` is the list `turned_away` in `GET /v1/peers`."""
+    if peers:
+        hosts = join_names(sorted({peer["host"] for peer in peers}))
+        line = admitting_line(config, [peer["node_key"] for peer in peers])
+        yield warning(
+            "access",
+            f"this node is closed to visitors, and has turned away {counted(len(peers), 'peer')} at {hosts}",
+            f"if you trust them, restart the node with this line in config.toml: {line}",
+        )
 
 
 def probe_peer(peer: Endpoint, seconds: float) -> DoctorFinding:

@@ -35,6 +35,9 @@ KEY_TRUST_SECONDS: Final = 3_600.0
 After that, the peer may have a new key and be able only to dial in.
 """
 
+TURNED_AWAY_MAX: Final = 16
+"""Maximum number of peers that a closed node remembers having turned away."""
+
 OTHER_NETWORK: Final = b""
 """Stands for the key of a node that belongs to another network."""
 
@@ -42,6 +45,11 @@ _log = logging.getLogger(__name__)
 
 Refusal = tuple[DisconnectReason, str]
 """The reason code and the explanation sent to a peer whose connection is rejected."""
+
+_CLOSED: Final[Refusal] = (
+    DisconnectReason.BANNED,
+    "it is closed to visitors; ask its operator to add your node to mirror_peers",
+)
 
 
 class PeerAdmission:
@@ -57,11 +65,13 @@ class PeerAdmission:
         allow: Sequence[PeerPattern] = (),
         deny: Sequence[PeerPattern] = (),
         mirrors: Sequence[PeerPattern] = (),
+        is_closed: bool = False,
     ) -> None:
         """Set up admission control for at most `max_inbound` inbound peers.
 
         If `allow` is not empty, only the peers that it matches are admitted, and they are never evicted. A
-        peer that matches `deny` is rejected even if `allow` matches it too.
+        peer that matches `deny` is rejected even if `allow` matches it too. A node that `is_closed` admits only
+        the peers that its operator has named.
         """
         self.book = book
         self.bans = bans
@@ -71,6 +81,8 @@ class PeerAdmission:
         self._allow = tuple(allow)
         self._mirrors = tuple(mirrors)
         self._deny = tuple(deny)
+        self._is_closed = is_closed
+        self._turned_away: OrderedDict[bytes, str] = OrderedDict()
         self._keys: OrderedDict[Endpoint, bytes] = OrderedDict()
         self._found_at: OrderedDict[Endpoint, float] = OrderedDict()
         """The monotonic time at which each of those keys was last found at its address."""
@@ -129,16 +141,54 @@ class PeerAdmission:
         host, key = endpoint[0], self._keys.get(endpoint)
         if not self.admits_host(host):
             return False
+        if self._is_closed and not self._may_be_named(endpoint):
+            return False
         ban = None if key is None else self.bans.find("", key, self._clock_ms())
         return ban is None or (not ban.by_operator and self.book.is_manual(endpoint))
+
+    def _may_be_named(self, endpoint: Endpoint) -> bool:
+        """Return whether the settings may name the node at an address. Only a dial can tell which key it has."""
+        if self.book.is_manual(endpoint):
+            return True
+        if (key := self._keys.get(endpoint)) is not None and self.is_in_settings(endpoint[0], key):
+            return True
+        return any(
+            item.network is None or item.matches(endpoint[0]) for item in (*self._allow, *self._mirrors)
+        )
 
     def is_banned_by_operator(self, node_key: bytes) -> bool:
         ban = self.bans.find("", node_key, self._clock_ms())
         return ban is not None and ban.by_operator
 
     def refusal(self, connection: PeerConnection, dialed: Endpoint | None) -> Refusal | None:
-        """Return why the allow list, deny list or a ban rejects an authenticated peer, or None if it is admitted."""
-        return self.refusal_of(connection.remote[0], connection.peer.node_key, dialed)
+        """Return why an authenticated peer is rejected, or None if it is admitted."""
+        host, key = connection.remote[0], connection.peer.node_key
+        if (refusal := self.refusal_of(host, key, dialed)) is not None or not self._is_closed:
+            return refusal
+        if self.is_in_settings(host, key, dialed):
+            return None
+        if dialed is not None:
+            return _CLOSED
+        if self._can_only_dial_in((host, connection.peer.listen_port)):
+            self._turned_away.pop(key, None)
+            return None
+        put_bounded(self._turned_away, key, host, TURNED_AWAY_MAX, refresh=True)
+        return _CLOSED
+
+    def _can_only_dial_in(self, claimed: Endpoint) -> bool:
+        """Return whether the operator has added this address, and every dial to it has failed."""
+        return (
+            self.book.is_manual(claimed)
+            and self.book.failures(*claimed) > 0
+            and not self.has_answered(claimed)
+        )
+
+    def turned_away(self) -> dict[bytes, str]:
+        """Return the IP addresses, by node key, of the latest peers that were rejected because nobody has named them.
+
+        An entry in `peers` is recognised only once it has been dialled, so it may have been rejected before that.
+        """
+        return {key: host for key, host in self._turned_away.items() if not self.is_in_settings(host, key)}
 
     def refusal_of(self, host: str, key: bytes, dialed: Endpoint | None = None) -> Refusal | None:
         """Return why the node with this IP address and proven node key is rejected, or None if it is admitted."""
@@ -169,18 +219,15 @@ class PeerAdmission:
             item.matches(host, node_key) for item in self._mirrors
         )
 
-    def refusal_of_closed_node(self, host: str, node_key: bytes) -> Refusal | None:
-        """Return why a node whose API is closed to visitors keeps its genesis from a peer, or None if it does not."""
+    def refusal_of_genesis(self, host: str, node_key: bytes) -> Refusal | None:
+        """Return why this node keeps its genesis from a peer, or None if it does not."""
+        if (refusal := self.refusal_of(host, node_key)) is not None or not self._is_closed:
+            return refusal
         # A new node does not run yet, so an entry in `peers` can only be recognised by its address.
         if self.is_in_settings(host, node_key) or any(entry.host == host for entry in self.book.manual()):
-            return self.refusal_of(host, node_key)
-        return self.refusal_of(host, node_key) or (
-            DisconnectReason.BANNED,
-            (
-                "it is closed to visitors; get the genesis file from its operator and pass it with --genesis "
-                "FILE, or ask the operator to add your node to mirror_peers"
-            ),
-        )
+            return None
+        put_bounded(self._turned_away, node_key, host, TURNED_AWAY_MAX, refresh=True)
+        return _CLOSED
 
     # Eviction.
 

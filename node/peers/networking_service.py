@@ -85,6 +85,7 @@ class NetworkingService:
             allow=config.allow,
             deny=config.deny,
             mirrors=config.mirror_peers,
+            is_closed=is_closed(config),
         )
         chain_writer.chain.erasures.keep_in(config.layout.erasures)
         self.images = _open_image_folders(config, chain_writer)
@@ -112,7 +113,6 @@ class NetworkingService:
     def listener(self, local: LocalNode) -> Listener:
         """Return the listener for inbound peers, a context manager that accepts connections while entered."""
         listen = self._config.listen
-        refusal = self.door.refusal_of_closed_node if is_closed(self._config) else self.door.refusal_of
         return Listener(
             host=listen.host,
             port=listen.port,
@@ -123,7 +123,9 @@ class NetworkingService:
             admits_host=self.door.admits_host,
             make_room=self.hub.make_room,
             limits=self._limits,
-            genesis=GenesisOffer(encoded=self._chain_writer.chain.genesis.encode(), refusal=refusal),
+            genesis=GenesisOffer(
+                encoded=self._chain_writer.chain.genesis.encode(), refusal=self.door.refusal_of_genesis
+            ),
         )
 
     async def run(self, local: LocalNode) -> None:

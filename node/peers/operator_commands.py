@@ -100,6 +100,10 @@ class PeerAdmin:
             last_error=None if is_itself else error,
         )
 
+    def turned_away(self) -> Mapping[bytes, str]:
+        """Return the IP addresses, by node key, of the latest peers that this closed node has turned away."""
+        return self._admission.turned_away()
+
     def named_links(self) -> list[PeerLink]:
         """Return the connections with the peers that the operator added manually, whichever end has opened them."""
         named = [entry.endpoint for entry in self._admission.book.manual()]

@@ -32,6 +32,12 @@ SECRET_KEY: Final = b"secret"
 It cannot clash with the key of a peer address, because those contain `|`.
 """
 ANCHORS_KEY: Final = b"anchors"
+ADMISSION_KEY: Final = b"admission"
+"""The key of the version of the admission rules under which the addresses were saved.
+
+Without that row, they come from a release in which a closed node admitted every peer.
+"""
+ADMISSION_VERSION: Final = b"\x01"
 
 _MAX_ROW_BYTES: Final = 4_096
 
@@ -72,6 +78,7 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
         except StoreError as error:
             _log.warning("could not delete the anchor peers from the store: %s", error)
             store_error = error
+    rows.pop(ADMISSION_KEY, None)
     secret = rows.pop(SECRET_KEY, b"")
     book = AddressBook(secret=secret if len(secret) == SECRET_BYTES else new_secret(), random=random)
     book.restore(_entries(rows.values()))
@@ -80,6 +87,18 @@ def load_stored_peers(store: Store, *, random: RandomSource, new_secret: Callabl
         with suppress(DecodeError, ValueError):
             bans.restore(PeerPattern.parse(key.decode()), Ban.decode(value))
     return StoredPeers(book=book, bans=bans, anchors=anchors, store_error=store_error)
+
+
+def addresses_from_before_upgrade(store: Store) -> list[AddressEntry]:
+    """Return the stored addresses if a release saved them in which a closed node admitted every peer."""
+    with store.read() as reader:
+        rows = dict(reader.scan(Table.PEERS))
+    return [] if ADMISSION_KEY in rows else _entries(rows.values())
+
+
+def note_upgrade(store: Store) -> None:
+    """Record that the stored addresses have been compared with the settings."""
+    store.transact(lambda writer: writer.put(Table.PEERS, ADMISSION_KEY, ADMISSION_VERSION))
 
 
 def _entries(values: Iterable[bytes]) -> list[AddressEntry]:
@@ -123,6 +142,7 @@ class PeerSnapshot:
         """Encode the snapshot as rows of `Table.PEERS` and `Table.BANS`."""
         peers = {f"{entry.host}|{entry.port}".encode(): entry.encode() for entry in self.entries}
         peers[SECRET_KEY] = self.secret
+        peers[ADMISSION_KEY] = ADMISSION_VERSION
         if self.anchors:
             peers[ANCHORS_KEY] = pack([list(item) for item in self.anchors])
         return {

@@ -183,10 +183,14 @@ class NodeConfig:
         "the addresses from which peers and bans may be changed, in addition to this machine's own",
     )
     api_read_token: bool = _setting(
-        default=False, kind=FLAG, about="whether read-only requests also require a token"
+        default=False,
+        kind=FLAG,
+        about="whether read-only requests also require a token; the node then admits only named peers",
     )
     api_detect_only: bool = _setting(
-        default=False, kind=FLAG, about="whether to serve only the /detect page and the routes that it needs"
+        default=False,
+        kind=FLAG,
+        about="whether to serve only the /detect page and the routes that it needs; the node then admits only named peers",
     )
     api_faces: bool = _setting(
         default=True,

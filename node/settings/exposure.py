@@ -1,16 +1,19 @@
 """Says who can get a node's published files, for its log and for `doctor`.
 
-The peer port hands out files too, so neither a token nor an API on loopback keeps them private.
+The peer port serves files too, so an API on loopback does not keep them private.
 """
 
 from __future__ import annotations
+
+import json
+from collections.abc import Iterable
 
 from .config import NodeConfig
 from .value_types import Endpoint
 
 
 def is_closed(config: NodeConfig) -> bool:
-    """Return whether the API keeps published files from visitors."""
+    """Return whether the node keeps its blocks and files from visitors, and from peers that nobody has named."""
     return config.api_read_token or config.api_detect_only
 
 
@@ -26,6 +29,8 @@ def who_gets_files(config: NodeConfig, *, peer: Endpoint, api: Endpoint) -> str:
     peers = "the nodes that this one connects to"
     if config.allow:
         peers = "only the nodes in the allow setting"
+    elif is_closed(config):
+        peers = "only the nodes that the operator has named"
     elif config.max_inbound:
         peers = f"{_who_reaches(peer)}, and {peers}"
     return (
@@ -34,19 +39,9 @@ def who_gets_files(config: NodeConfig, *, peer: Endpoint, api: Endpoint) -> str:
     )
 
 
-def open_port_warning(config: NodeConfig) -> tuple[str, str] | None:
-    """Return the finding and its advice, if the API is closed to visitors while any peer gets the images."""
-    if not is_closed(config) or config.allow or not config.max_inbound:
-        return None
-    setting = "api_read_token" if config.api_read_token else "api_detect_only"
-    return (
-        (
-            f"{setting} only restricts the API: any node on this facechain network that can reach the "
-            "peer port can still "
-            "download the published images"
-        ),
-        "list your peers in the allow setting, or set max_inbound = 0 if you have none",
-    )
+def admitting_line(config: NodeConfig, peers: Iterable[str]) -> str:
+    """Return the line of `config.toml` with which a closed node also admits these IP addresses or node keys."""
+    return f"mirror_peers = {json.dumps(list(dict.fromkeys([*map(str, config.mirror_peers), *peers])))}"
 
 
 def _who_reaches(address: Endpoint) -> str:

@@ -28,7 +28,7 @@ def write_certificate(folder, certified_name):
 def nginx_command(folder, site, certified_name):
     """Write the settings and `fullchain.pem` into `folder`, and return the command that runs nginx in the foreground."""
     write_certificate(folder, certified_name)
-    site = re.sub(r"/etc/letsencrypt/live/[^/]+|/var/www/html", str(folder), site)
+    site = re.sub(r"/etc/letsencrypt/live/[^/]+|/var/www/html|/var/log/nginx", str(folder), site)
     if "listen 443" not in site:  # the test has chosen a free port, and must open no other
         site = re.sub(r"listen \[::\].*", "", re.sub(r"(?ms)^server \{\n +listen 80;.*?^\}", "", site))
     paths = "".join(f"{name}_temp_path {folder}/{name};" for name in TEMPORARY)

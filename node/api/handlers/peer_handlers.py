@@ -33,6 +33,9 @@ async def get_peers(request: web.Request) -> web.Response:
         {
             "peers": [peer_view(peer) for peer in node.peers()],
             "named": [_named_view(peer) for peer in node.peer_control.named()],
+            "turned_away": [
+                {"node_key": key.hex(), "host": host} for key, host in node.peer_control.turned_away().items()
+            ],
             "addresses": {"known": known, "worked": worked},
         }
     )

@@ -9,7 +9,6 @@ from typing import Self
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.key_successors import with_successors
 from facechain.node.settings.config import UPLOADED_IMAGES_MIB, NodeConfig
-from facechain.node.settings.exposure import is_closed
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 
 
@@ -22,11 +21,6 @@ class MirrorPolicy:
     """If not empty, a mirror keeps only the sets of these keys and their successors."""
     quota_bytes: int = UPLOADED_IMAGES_MIB << 20
     image_bytes_max: int = MAX_HTTP_BODY_BYTES
-    is_public: bool = True
-    """Whether any visitor may read attached files.
-
-    If not, they are sent only to peers that the operator has named in the settings.
-    """
 
     @classmethod
     def of(cls, config: NodeConfig) -> Self:
@@ -35,7 +29,6 @@ class MirrorPolicy:
             authors=tuple(map(bytes.fromhex, config.mirror_authors)),
             quota_bytes=config.uploaded_images_mib << 20,
             image_bytes_max=config.max_image_mib << 20,
-            is_public=not is_closed(config),
         )
 
     def kept_authors(self, chain: ChainReader) -> Callable[[bytes], bool]:

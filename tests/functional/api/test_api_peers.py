@@ -177,3 +177,21 @@ async def test_another_media_type_is_415() -> None:
     async with serve() as served:
         status, answer = await send(served, "POST", "/v1/bans", {"peer": KEY}, media="text/plain")
         assert (status, answer["error"]["code"]) == (415, "media-type")
+
+
+@pytest.mark.parametrize("path", ["/metrics", "/network", "/v1/peers", "/v1/bans"])
+async def test_operators_route_needs_the_own_token_behind_a_proxy(path: str) -> None:
+    async def status(route: str, headers: dict[str, str]) -> int:
+        async with served.session.get(served.server.url + route, headers=headers) as response:
+            return response.status
+
+    proxied = [{name: "192.0.2.9"} for name in ("X-Forwarded-For", "Forwarded", "Via", "X-Real-IP")]
+    proxied += [{"Host": host} for host in ("node.example", "NODE.example.:443")]
+    async with serve(public_url="https://node.example/faces") as served:
+        assert await status(path, {}) == 200
+        assert await status(path, {"Host": f"node.example:{served.server.port}"}) == 200
+        for headers in proxied:
+            assert await status(path, headers) == 401
+            assert await status(path, headers | bearer("another token")) == 401
+            assert await status(path, headers | bearer(TOKEN)) == 200
+            assert await status("/v1/status", headers) == 200

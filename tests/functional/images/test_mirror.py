@@ -22,7 +22,6 @@ from facechain.node.image_store.storage.operator_hidden import hide, hide_statem
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.backups.lost_uploads import LostUploads
-from facechain.node.maintenance.doctor_checks import examine_files
 from facechain.node.maintenance.doctor_set_checks import set_rows
 from facechain.node.settings.config import load_config
 from facechain.node.settings.value_types import PeerPattern
@@ -132,19 +131,16 @@ async def test_wire_withholds_what_http_withholds(lab, authors):
 
 
 @pytest.mark.parametrize("setting", ["api_read_token", "api_detect_only"])
-async def test_closed_node_passes_attachments_only_to_named_peers(lab, authors, start, setting):
+async def test_closed_node_passes_files_to_a_named_peer(lab, authors, start, setting):
     batch = await publish(lab, authors, PICTURES[:1], TABLE)
     async with peer_of(lab, authors.genesis, "friend") as friend:
         await receive(friend, object)
         (key,) = (peer.node_key for peer in lab.node.peers())
     async with start(lab, mirror_peers=(PeerPattern(node_key=key),), **{setting: True}) as closed:
         await counted(closed, 1)
-        async with (
-            peer_of(closed, authors.genesis, "friend") as friend,
-            peer_of(closed, authors.genesis) as other,
-        ):
-            assert [await read(peer, batch.id, TABLE) for peer in (friend, other)] == [[len(TABLE)], [0]]
-            assert await read(other, IMAGES, PICTURES[0].data) == [len(PICTURES[0].data)]
+        async with peer_of(closed, authors.genesis, "friend") as friend:
+            assert await read(friend, batch.id, TABLE) == [len(TABLE)]
+            assert await read(friend, IMAGES, PICTURES[0].data) == [len(PICTURES[0].data)]
 
 
 async def test_stranger_is_limited_by_address_and_a_named_peer_is_not(lab, authors, start, monkeypatch):
@@ -403,27 +399,19 @@ async def test_mirror_warns_of_each_set_that_an_erasure_empties(lab, authors, st
 
 
 @pytest.mark.parametrize(
-    "settings, audience, warns",
+    "settings, audience",
     [
-        ({}, "peer protocol by anybody on this machine", False),
-        ({"api_read_token": True}, "API by anybody with a token", True),
-        ({"api_detect_only": True}, "API by nobody", True),
-        ({"api_read_token": True, "allow": (PeerPattern.parse("127.0.0.1"),)}, "only the nodes in", False),
-        (
-            {"api_read_token": True, "max_inbound": 0},
-            "peer protocol by the nodes that this one connects to",
-            False,
-        ),
+        ({}, "peer protocol by anybody on this machine"),
+        ({"max_inbound": 0}, "peer protocol by the nodes that this one connects to"),
+        ({"api_read_token": True}, "operator has named; and through the API by anybody with a token"),
+        ({"api_detect_only": True}, "operator has named; and through the API by nobody"),
+        ({"api_read_token": True, "allow": (PeerPattern.parse("127.0.0.1"),)}, "only the nodes in"),
     ],
 )
-async def test_node_says_who_gets_its_files_and_warns_of_an_open_peer_port(
-    start, caplog, settings, audience, warns
-):
+async def test_node_says_who_gets_its_files(start, caplog, settings, audience):
     with caplog.at_level("INFO", "facechain"):
-        async with start(**settings) as node:
-            rows = [item.name for item in examine_files(node.node.config)]
-    assert audience in caplog.text
-    assert ("only restricts the API" in caplog.text, "access" in rows) == (warns, warns)
+        async with start(**settings):
+            assert audience in caplog.text
 
 
 async def test_shared_files_do_not_make_a_set_that_is_hosted_elsewhere_incomplete(lab, authors, start):

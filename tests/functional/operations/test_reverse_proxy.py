@@ -111,3 +111,11 @@ def test_only_public_routes_pass(visitor: HTTPSConnection, path: str, status: in
     visitor.request("GET", path)
     with visitor.getresponse() as answer:
         assert answer.status == status
+
+
+def test_access_log_has_no_query_strings(proxy: tuple[str, Path], visitor: HTTPSConnection) -> None:
+    visitor.request("GET", "/v1/looks?hash=c0ffee", headers={"Referer": "https://node.example/?hash=c0ffee"})
+    visitor.getresponse().close()
+    log = proxy[1].parent / "access.log"
+    wait_until(lambda: "GET /v1/looks" in log.read_text(), seconds=20, what="nginx logs the request")
+    assert "c0ffee" not in log.read_text()

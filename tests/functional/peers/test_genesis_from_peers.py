@@ -62,7 +62,7 @@ async def test_a_closed_node_gives_its_genesis_only_to_named_peers(
     tmp_path, newcomer, silent, setting, named_in
 ):
     async with live_node(tmp_path / "lab", GENESIS, **{setting: True}) as lab:
-        with pytest.raises(RefusedError, match=r"--genesis FILE.*mirror_peers"):
+        with pytest.raises(RefusedError, match=r"closed to visitors.*mirror_peers"):
             await join(newcomer, lab)
     name = PeerPattern(node_key=open_node_key(newcomer.data_dir).public)
     if named_in == "peers":

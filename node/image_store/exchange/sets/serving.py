@@ -91,7 +91,7 @@ class SetServer:
         async with self._turns[is_named]:
             if allowance is not None and not allowance.has_left(time.monotonic()):
                 return NOT_NOW
-            work = partial(self._files[is_named].reply, reader, request, is_named=is_named)
+            work = partial(self._files[is_named].reply, reader, request)
             reply, seconds = await asyncio.to_thread(_timed, work)
             if allowance is not None:
                 allowance.spend(max(len(reply.data), int(seconds * BYTES_PER_PROCESSOR_SECOND)))
@@ -129,8 +129,8 @@ class _FileReader:
         self._images = SizedCache[bytes, bytes](IMAGE_MIB_MAX << 20)
         """Large images from the bucket or the cache, which can only be read whole."""
 
-    def reply(self, reader: _Reader, request: GetSetFiles, *, is_named: bool) -> SetFiles:
-        served = self._served(request, is_named=is_named)
+    def reply(self, reader: _Reader, request: GetSetFiles) -> SetFiles:
+        served = self._served(request)
         sizes, parts, free_bytes = list[int](), list[bytes](), MAX_FILE_CHUNK_BYTES
         for digest in request.files:
             size, data = 0, b""
@@ -145,12 +145,10 @@ class _FileReader:
             free_bytes -= len(data)
         return SetFiles(sizes=tuple(size.to_bytes(SIZE_BYTES, "big") for size in sizes), data=b"".join(parts))
 
-    def _served(self, request: GetSetFiles, *, is_named: bool) -> set[bytes]:
+    def _served(self, request: GetSetFiles) -> set[bytes]:
         """Return the hashes of the requested files that this node stores and may send to the peer."""
         if request.batch == IMAGES:
             return {request.files[number] for number in self._folders.held(request.files)}
-        if not is_named and not self._folders.policy.is_public:
-            return set()
         here = [
             digest for digest in request.files if self._folders.uploaded.attached.has(request.batch, digest)
         ]

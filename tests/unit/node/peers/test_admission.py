@@ -19,7 +19,7 @@ HOST = "20.1.0.1"
 NAMED = ("node.example", 7440)
 
 
-def make_door(*, allow: tuple[str, ...] = (), deny: tuple[str, ...] = ()) -> PeerAdmission:
+def make_door(*, allow: tuple[str, ...] = (), deny: tuple[str, ...] = (), **others: Any) -> PeerAdmission:
     return PeerAdmission(
         book=make_book(),
         bans=BanList(),
@@ -27,12 +27,16 @@ def make_door(*, allow: tuple[str, ...] = (), deny: tuple[str, ...] = ()) -> Pee
         max_inbound=4,
         allow=[PeerPattern.parse(text) for text in allow],
         deny=[PeerPattern.parse(text) for text in deny],
+        **others,
     )
 
 
-def proven(host: str = HOST, key: bytes = KEY) -> PeerConnection:
+def proven(host: str = HOST, key: bytes = KEY, listen_port: int = 0) -> PeerConnection:
     """What the door reads of a connection."""
-    return cast("PeerConnection", SimpleNamespace(remote=(host, 50_000), peer=SimpleNamespace(node_key=key)))
+    return cast(
+        "PeerConnection",
+        SimpleNamespace(remote=(host, 50_000), peer=SimpleNamespace(node_key=key, listen_port=listen_port)),
+    )
 
 
 def reason(
@@ -133,3 +137,40 @@ def test_a_stranger_that_breaks_the_handshake_is_discouraged_and_one_of_another_
     assert door.bans.is_discouraged(HOST, NOW_MS)
     assert not door.bans.is_discouraged(HOST, NOW_MS + 3_600_000)
     assert not door.bans.is_discouraged("20.2.0.1", NOW_MS)
+
+
+@pytest.mark.parametrize("dialed", [None, (HOST, 7440)])
+@pytest.mark.parametrize(
+    "mirror, is_admitted",
+    [("20.1.0.0/16", True), (KEY.hex(), True), ("20.2.0.1", False), (OTHER.hex(), False)],
+)
+def test_closed_node_admits_only_named_peers_in_either_direction(mirror, is_admitted, dialed):
+    door = make_door(is_closed=True, mirrors=[PeerPattern.parse(mirror)])
+    assert (reason(door, proven(), dialed) is None) is is_admitted
+
+
+def test_closed_node_dials_only_addresses_that_may_be_named():
+    door = make_door(is_closed=True, mirrors=[PeerPattern.parse(HOST)])
+    door.book.add_manual(*NAMED)
+    assert door.may_dial(NAMED)
+    assert door.may_dial((HOST, 7440))
+    assert not door.may_dial(("20.2.0.1", 7440))
+
+
+def test_closed_node_knows_an_added_peer_by_the_key_at_its_address():
+    door = make_door(is_closed=True)
+    door.book.add_manual(HOST, 7440)
+    assert reason(door, proven(listen_port=7440)) is DisconnectReason.BANNED
+    door.note_key((HOST, 7440), KEY)
+    door.book.on_failure(HOST, 7440)
+    assert reason(door, proven()) is None
+    assert reason(door, proven(key=OTHER, listen_port=7440)) is DisconnectReason.BANNED
+    assert door.turned_away() == {OTHER: HOST}
+
+
+def test_closed_node_admits_an_added_peer_that_can_only_dial_in():
+    door = make_door(is_closed=True)
+    door.book.add_manual(HOST, 7440)
+    door.book.on_failure(HOST, 7440)
+    assert reason(door, proven(listen_port=7440)) is None
+    assert reason(door, proven(key=OTHER, listen_port=7441)) is DisconnectReason.BANNED
