@@ -56,7 +56,7 @@ class NoRoute(OSError):
 
 
 def unreachable(api: str, error: Exception, *, was_reached: bool) -> UnreachableError:
-    """Convert an error of a socket or of the HTTP parser into an error for the user.
+    """Convert an error of the transport into an error for the user.
 
     `was_reached` says whether the node was reached before. If it was not, a wrong address is more likely than
     a bad connection, and the advice reflects that.
@@ -85,15 +85,13 @@ def unreachable(api: str, error: Exception, *, was_reached: bool) -> Unreachable
 
 
 def _code_of(error: BaseException | None) -> str:
-    from h11 import ProtocolError
-
     if isinstance(error, ssl.SSLCertVerificationError):
         return "untrusted-certificate"
     if isinstance(error, CallerTimeout):
         return "caller-timeout"
     if isinstance(error, ProxyBypassed):
         return "proxy-bypassed"
-    is_broken = isinstance(error, ProtocolError | ConnectionError | ssl.SSLEOFError)
+    is_broken = isinstance(error, ConnectionError | ssl.SSLEOFError)
     is_refused = isinstance(error, ConnectionRefusedError)
     return "connection-dropped" if is_broken and not is_refused else "no-connection"
 

@@ -234,7 +234,9 @@ class NodeSession:
             async with AsyncExitStack() as stack:
                 # The caller may resume this generator from different tasks, so no timeout may span a `yield`.
                 async with asyncio.timeout(silence_seconds):
-                    answer = await stack.enter_async_context(self._send("GET", path, media, query=query))
+                    answer = await stack.enter_async_context(
+                        self._send("GET", path, media, query=query, is_stream=True)
+                    )
                     await self._check(answer, f"GET {self.api}{path}")
                 chunks = answer.chunks()
                 while True:
@@ -306,8 +308,6 @@ class NodeSession:
             except OSError:
                 if limit.expired():
                     raise CallerTimeout from None
-                if self._transport is not None:  # the idle connections may have died silently too
-                    await self._transport.close()
                 raise
 
     @property
@@ -357,6 +357,7 @@ class NodeSession:
         content_type: str | None = None,
         more: Mapping[str, str] | None = None,
         stall_seconds: float | None = None,
+        is_stream: bool = False,
     ) -> AbstractAsyncContextManager[HttpResponse]:
         if self._transport is None:
             raise RuntimeError("the client is not open; use it in an `async with` block")
@@ -372,7 +373,7 @@ class NodeSession:
             query=query,
             body=body,
             stall_seconds=stall_seconds,
-            may_repeat=not self._drop_delays_seconds,
+            is_stream=is_stream,
         )
 
     async def _check(self, answer: HttpResponse, request: str) -> None:
@@ -404,11 +405,9 @@ class NodeSession:
     @contextmanager
     def _connection_errors(self) -> Iterator[None]:
         """Convert socket errors, timeouts and HTTP protocol errors to UnreachableError."""
-        from h11 import ProtocolError
-
         try:
             yield
-        except (ProtocolError, OSError) as error:
+        except OSError as error:
             raise unreachable(self.api, error, was_reached=self._line.was_reached) from error
 
 

@@ -1,71 +1,127 @@
-"""A minimal HTTP/1.1 client with keep-alive connections, built on h11 and asyncio.
+"""Sends HTTP requests to one server with aiohttp: through the user's proxy if that works, and otherwise directly.
 
-It is used instead of aiohttp so that commands start sooner. Importing aiohttp would add about 0.2 s of processor time
-to each of them, which is about as much as a simple command like `node status` needs in all.
+aiohttp's errors are turned into plain `OSError`s here, because they carry the request's headers, and with them the
+token and the proxy's password.
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
-from typing import Final
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager, nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import partial
+from io import BytesIO
+from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
-import h11
+import aiohttp
+from aiohttp.connector import Connection
+from yarl import URL
 
-from facechain.node.wire.stall_limit import sent_bytes, stall_limit
+from facechain.node.wire.stall_limit import Stalled, stall_limit
+from facechain.system.authorities import client_context
+from facechain.system.tcp_progress import tcp_progress
 
-from .connecting import READ_BYTES, Connector
+from .connection_errors import NoRoute
+from .proxy_settings import authority, basic_credentials, proxy_for, proxy_refusal, read_proxy
 
-HEAD_BYTES_MAX: Final = 2**16
-"""Largest accepted size of a response's status line and headers."""
+CONNECTIONS_MAX: Final = 32
+"""Most requests that one client sends at a time. The others queue, so that a service does not run out of files."""
+IDLE_SECONDS: Final = 15.0
+"""How long an unused connection is kept. It is shorter than a stall, after which the idle ones may be dead too."""
+TLS_TIME_FACTOR: Final = 3
+"""The factor by which the connection timeout is extended for TLS.
+
+The handshake needs extra round trips, which may queue behind other transfers on a slow connection.
+"""
 BUFFERED_BYTES_PER_SECOND: Final = 2**15
 """The rate at which a buffering proxy is assumed to forward a request's body.
 
 A proxy may accept the whole body at once, so the client cannot see the upload progress. The wait for the
 answer is extended by the time that the body takes at this rate.
 """
-REPEATABLE: Final = frozenset({b"GET", b"PUT", b"DELETE"})
-"""Idempotent methods, which are sent again if the server has just closed a keep-alive connection."""
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 
 
 class HttpResponse:
     """An HTTP response: its status and headers, and its body as a stream."""
 
-    def __init__(self, line: _HttpConnection, response: h11.Response) -> None:
-        """Wrap a received status line and headers. Header names are stored in title case, as in `Retry-After`."""
-        self.status: int = response.status_code
-        self.headers: Mapping[str, str] = {
-            name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
-        }
-        self.is_proxied = line.is_proxied
-        self._connection = line
+    def __init__(self, response: aiohttp.ClientResponse, *, is_proxied: bool) -> None:
+        self.status = response.status
+        self.headers: Mapping[str, str] = response.headers
+        self.is_proxied = is_proxied
+        self._content = response.content
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield the response's body in pieces. Raise OSError or `h11.ProtocolError` if the body is cut off."""
-        while isinstance(event := await self._connection.next_event(), h11.Data):
-            yield bytes(event.data)
+        """Yield the response's body in pieces. Raise OSError if the body is cut off."""
+        with _plain_errors():
+            async for chunk in self._content.iter_any():
+                yield chunk
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """One try to send a request, and the connection that it has got."""
+
+    body: BytesIO | None
+    connect_seconds: float
+    connection: asyncio.Transport | None = None
+
+    def sent_bytes(self) -> int:
+        """Return a counter that grows as the request leaves the machine, or else as it leaves the process."""
+        if self.connection is None or self.body is None:
+            return 0
+        counters = tcp_progress(self.connection.get_extra_info("socket"))
+        return self.body.tell() if counters is None else counters.sent_bytes
+
+
+_attempt: ContextVar[_Attempt] = ContextVar("attempt")
+
+
+class _Connector(aiohttp.TCPConnector):
+    """Limits the time for connecting, and tells the current attempt its connection."""
+
+    async def connect(self, *arguments: Any, **keywords: Any) -> Connection:
+        attempt = _attempt.get()
+        attempt.connection = None
+        try:
+            # A plain timeout would expire while this process is suspended, although the system has long connected.
+            async with stall_limit(attempt.connect_seconds, lambda: 0):
+                connection = await super().connect(*arguments, **keywords)
+        except Stalled:
+            raise TimeoutError from None
+        attempt.connection = connection.transport
+        return connection
 
 
 class HttpTransport:
-    """A pool of connections to one server. Tasks may share it, since each request gets its own connection."""
+    """The connections to one server, which tasks may share. Create it in a running event loop, and close it."""
 
     def __init__(self, url: str, *, connect_seconds: float) -> None:
         """`url` may include a path prefix for all requests, and credentials for basic authentication."""
         parts = urlsplit(url)
         is_secure = parts.scheme == "https"
-        port = parts.port or (443 if is_secure else 80)
-        self._connector = Connector(parts.hostname or "", port, is_secure=is_secure, seconds=connect_seconds)
-        self._path = parts.path.rstrip("/")
-        self._headers = {"Host": parts.netloc.rpartition("@")[2].encode("idna").decode("ascii")}
-        if parts.username is not None:
-            from .proxy_tunnel import basic_credentials
-
-            self._headers["Authorization"] = basic_credentials(parts)
-        self._idle: list[_HttpConnection] = []
+        host, port = parts.hostname or "", parts.port or (443 if is_secure else 80)
+        self._authority = authority(host, port)
+        self._origin, self._path = f"{parts.scheme}://{self._authority}", parts.path.rstrip("/")
+        self._headers = {} if parts.username is None else {"Authorization": basic_credentials(parts)}
+        self._connect_seconds = connect_seconds * TLS_TIME_FACTOR if is_secure else connect_seconds
+        self._proxy = proxy_for(host, port) if is_secure else None
+        self._prefers_direct = False
+        self._turns = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._session = aiohttp.ClientSession(
+            connector=_Connector(
+                limit=0, keepalive_timeout=IDLE_SECONDS, ssl=client_context() if is_secure else True
+            ),
+            timeout=aiohttp.ClientTimeout(),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            auto_decompress=False,
+            skip_auto_headers=("Accept-Encoding", "Content-Type", "User-Agent"),
+        )
 
     @asynccontextmanager
     async def ask(
@@ -77,109 +133,124 @@ class HttpTransport:
         query: Mapping[str, str] | None = None,
         body: bytes | None = None,
         stall_seconds: float | None = None,
-        may_repeat: bool = True,
+        is_stream: bool = False,
     ) -> AsyncIterator[HttpResponse]:
-        """Send a request and yield its response, whatever the status. Redirects are not followed.
+        """Wait for a free connection, send a request, and yield its response. Redirects are not followed.
 
-        `stall_seconds` limits a stall until the response's headers have arrived. A caller that repeats requests
-        itself turns `may_repeat` off, and so learns of every broken connection.
+        `stall_seconds` limits a stall from the end of that wait until the response's headers have arrived. A stream
+        never waits, and takes no other request's turn.
 
         Raises:
-            OSError: the server cannot be reached, or closed the connection.
-            h11.ProtocolError: the response is not valid HTTP.
+            OSError: the server cannot be reached, closed the connection, or did not answer in HTTP.
         """
         target = quote(self._path + path, safe=PATH_CHARACTERS) + (f"?{urlencode(query)}" if query else "")
-        sent = {**self._headers, **headers}
-        if body is not None or method != "GET":
-            sent["Content-Length"] = str(len(body or b""))
-        request = h11.Request(method=method, target=target, headers=list(sent.items()))
-        connection, response = await self._send(request, body or b"", stall_seconds, may_repeat=may_repeat)
-        try:
-            yield HttpResponse(connection, response)
-        finally:
-            if connection.is_reusable():
-                self._idle.append(connection)
+        send = partial(
+            self._send, method, target, {**self._headers, **headers}, body, stall_seconds=stall_seconds
+        )
+        async with nullcontext() if is_stream else self._turns:
+            response, is_proxied = await self._send_by_any_route(send)
+            try:
+                yield HttpResponse(response, is_proxied=is_proxied)
+            finally:
+                response.release()
+
+    async def _send_by_any_route(
+        self, send: Callable[[str | None], Awaitable[aiohttp.ClientResponse]]
+    ) -> tuple[aiohttp.ClientResponse, bool]:
+        """Return the response, and whether it came through the proxy. The route that worked last is tried first."""
+        proxy = self._proxy
+        routes = [None] if proxy is None else [None, proxy] if self._prefers_direct else [proxy, None]
+        errors: dict[str | None, OSError] = {}
+        for route in routes:
+            try:
+                response = await send(route)
+            except _NotConnected as failure:
+                errors[route] = failure.error
             else:
-                connection.close()
+                self._prefers_direct = route is None
+                return response, route is not None
+        for error in errors.values():
+            if proxy is None or isinstance(error, ssl.SSLCertVerificationError):
+                raise error
+        raise NoRoute(by_proxy=errors[proxy], directly=errors[None])
 
     async def _send(
-        self, request: h11.Request, body: bytes, stall_seconds: float | None, *, may_repeat: bool
-    ) -> tuple[_HttpConnection, h11.Response]:
-        while self._idle:
-            connection = self._idle.pop()
-            if connection.is_closed() or connection.is_proxied != self._connector.uses_proxy:
-                connection.close()
-                continue
-            try:
-                return connection, await connection.ask(request, body, stall_seconds)
-            except ConnectionError:
-                if not may_repeat or request.method not in REPEATABLE:
-                    raise
-        connection = _HttpConnection(*await self._connector.connect(), is_proxied=self._connector.uses_proxy)
-        return connection, await connection.ask(request, body, stall_seconds)
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes | None,
+        proxy: str | None,
+        *,
+        stall_seconds: float | None,
+    ) -> aiohttp.ClientResponse:
+        attempt = _Attempt(BytesIO(body) if body else None, self._connect_seconds)
+        if stall_seconds is not None:
+            stall_seconds += len(body or b"") / BUFFERED_BYTES_PER_SECOND
+        previous = _attempt.set(attempt)
+        try:
+            proxy_url, proxy_headers = (None, None) if proxy is None else read_proxy(proxy)
+            async with stall_limit(stall_seconds, attempt.sent_bytes):
+                with _plain_errors(self._authority):
+                    return await self._session.request(
+                        method,
+                        URL(self._origin + target, encoded=True),
+                        headers=headers,
+                        data=attempt.body,
+                        allow_redirects=False,
+                        proxy=proxy_url,
+                        proxy_headers=proxy_headers,
+                    )
+        except OSError as error:
+            if attempt.connection is None:
+                raise _NotConnected(error) from None
+            attempt.connection.abort()  # closing would wait until the rest of a stalled request is sent
+            raise
+        finally:
+            _attempt.reset(previous)
 
     async def bypass_proxy(self) -> bool:
         """Send later requests directly, not through the user's proxy.
 
         Return False, and keep the proxy, if the server cannot be reached directly.
         """
-        return await self._connector.bypass_proxy()
-
-    async def close(self) -> None:
-        """Close the idle connections."""
-        while self._idle:
-            self._idle.pop().close()
-        await asyncio.sleep(0)  # the loop closes the sockets in its next iteration
-
-
-class _HttpConnection:
-    """One keep-alive HTTP connection, which carries one request at a time."""
-
-    def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_proxied: bool = False
-    ) -> None:
-        self.is_proxied = is_proxied
-        self._reader, self._writer = reader, writer
-        self._protocol = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
-
-    async def ask(self, request: h11.Request, body: bytes, stall_seconds: float | None) -> h11.Response:
-        """Send a request, and return the response's status line and headers.
-
-        The server may refuse the request before it has received the whole body.
-        """
-        if stall_seconds is not None:
-            stall_seconds += len(body) / BUFFERED_BYTES_PER_SECOND
         try:
-            for part in (request, h11.Data(data=body), h11.EndOfMessage()):
-                self._writer.write(self._protocol.send(part) or b"")
-            async with stall_limit(stall_seconds, lambda: sent_bytes(self._writer.transport)):
-                while not isinstance(event := await self.next_event(), h11.Response):
-                    pass  # skip 1xx responses
-            return event
-        except BaseException:
-            self.close()
-            raise
-
-    async def next_event(self) -> object:
-        """Return the next h11 event, reading from the socket as needed."""
-        while (event := self._protocol.next_event()) is h11.NEED_DATA:
-            data = await self._reader.read(READ_BYTES)
-            if not data and self._protocol.their_state is h11.SEND_RESPONSE:
-                raise ConnectionResetError(errno.ECONNRESET, "the server closed the connection")
-            self._protocol.receive_data(data)
-        return event
-
-    def is_closed(self) -> bool:
-        """Return whether the server has closed the connection."""
-        return self._reader.at_eof() or self._writer.is_closing()
-
-    def is_reusable(self) -> bool:
-        """Return whether the connection can carry another request, and if so reset it for that."""
-        if self._protocol.our_state is not h11.DONE or self._protocol.their_state is not h11.DONE:
+            response = await self._send(
+                "HEAD", quote(f"{self._path}/"), {}, None, None, stall_seconds=self._connect_seconds
+            )
+        except (OSError, _NotConnected):
             return False
-        self._protocol.start_next_cycle()
+        response.release()
+        self._proxy = None
         return True
 
-    def close(self) -> None:
-        """Close the connection at once."""
-        self._writer.transport.abort()
+    async def close(self) -> None:
+        await self._session.close()
+
+
+class _NotConnected(Exception):
+    """No connection was made, so the request can be sent by another route."""
+
+    def __init__(self, error: OSError) -> None:
+        self.error = error
+
+
+@contextmanager
+def _plain_errors(server: str = "") -> Iterator[None]:
+    """Replace an error of aiohttp with an `OSError` that says only what went wrong."""
+    try:
+        yield
+    except aiohttp.ClientHttpProxyError as error:
+        raise proxy_refusal(error.status, server) from None
+    except aiohttp.ClientConnectorCertificateError as error:
+        raise error.certificate_error from None
+    except aiohttp.ClientConnectorError as error:
+        raise error.os_error from None
+    except aiohttp.ClientOSError as error:
+        raise error.__cause__ if isinstance(error.__cause__, OSError) else OSError(*error.args) from None
+    except TimeoutError:
+        raise TimeoutError from None
+    except (aiohttp.ClientResponseError, aiohttp.http.HttpProcessingError):
+        raise ConnectionAbortedError("it did not send a valid HTTP response") from None
+    except aiohttp.ClientError:
+        raise ConnectionResetError(errno.ECONNRESET, "the server closed the connection") from None

@@ -1,5 +1,6 @@
 """Commands reach a node behind the shipped nginx through a real tinyproxy, and explain each way of failing."""
 
+import asyncio
 import platform
 import shutil
 import socket
@@ -7,14 +8,13 @@ import ssl
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
-from unittest.mock import AsyncMock
+from urllib.parse import urlsplit
 
 import pytest
 import truststore
 
-from facechain.client.base import node_requests, proxy_tunnel
-from facechain.client.base.connecting import Connector
-from facechain.client.base.proxy_tunnel import proxy_for
+from facechain.client.base import node_requests, proxy_settings
+from facechain.client.base.proxy_settings import proxy_for
 from facechain.system.authorities import client_context
 from support.commands import failure, output
 from support.deadline import wait_until
@@ -35,6 +35,17 @@ def no_variables(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     for name in ("https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.delenv(name, raising=False)
+
+
+def refuse_direct_connections(monkeypatch, url):
+    connect, port = asyncio.SelectorEventLoop.sock_connect, urlsplit(url).port
+
+    async def connect_elsewhere(loop, connection, address):
+        if address[1] == port:
+            raise ConnectionRefusedError
+        await connect(loop, connection, address)
+
+    monkeypatch.setattr(asyncio.SelectorEventLoop, "sock_connect", connect_elsewhere)
 
 
 @pytest.fixture
@@ -66,7 +77,7 @@ def secure(image_node, start, tmp_path, monkeypatch):
 @pytest.fixture
 def proxy(start, monkeypatch):
     """Starts a proxy with further settings, and returns its port. Loopback stands in for a remote host."""
-    monkeypatch.setattr(proxy_tunnel, "is_local_link", lambda _: False)
+    monkeypatch.setattr(proxy_settings, "is_local_link", lambda _: False)
 
     def started(settings=""):
         (port,) = free_ports(1)
@@ -82,7 +93,7 @@ def proxy(start, monkeypatch):
 @needs_tinyproxy
 def test_submit_and_fetch_go_through_the_proxy_despite_drops(secure, proxy, monkeypatch, capsys):
     """Direct connections fail here. After a drop while a tunnel opens, the client would otherwise avoid the proxy."""
-    monkeypatch.setattr(Connector, "_directly", AsyncMock(side_effect=ConnectionRefusedError))
+    refuse_direct_connections(monkeypatch, secure)
     monkeypatch.setattr(node_requests, "DROP_DELAYS_SECONDS", (0.0,) * 8)
     with SlowLine(proxy(), mean_bytes_between_drops=600_000) as line:
         monkeypatch.setenv("HTTPS_PROXY", f"http://ann:s3cret%2Ex@127.0.0.1:{line.port}")

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from contextlib import AsyncExitStack
 
 import pytest
 
@@ -18,8 +19,10 @@ async def test_cancelled_request_closes_its_socket(iterations, monkeypatch):
         return connect(connection, address)
 
     async def ask(port):
-        async with HttpTransport(f"http://127.0.0.1:{port}", connect_seconds=60).ask("GET", "/", headers={}):
-            pass
+        transport = HttpTransport(f"http://127.0.0.1:{port}", connect_seconds=60)
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(transport.close)
+            await stack.enter_async_context(transport.ask("GET", "/", headers={}))
 
     monkeypatch.setattr(loop, "sock_connect", note_and_connect)
     with socket.create_server(("127.0.0.1", 0)) as server:

@@ -1,4 +1,4 @@
-"""Reads HTTPS_PROXY and NO_PROXY, and opens a tunnel through that proxy with CONNECT (RFC 9110, 9.3.6).
+"""Reads HTTPS_PROXY and NO_PROXY, and explains why that proxy opened no tunnel.
 
 TLS runs inside the tunnel, so the proxy sees neither the token nor any image. No message has the variable's value,
 because a badly escaped password can appear in any part of it.
@@ -6,7 +6,6 @@ because a badly escaped password can appear in any part of it.
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import os
 from contextlib import suppress
@@ -15,14 +14,10 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
-import h11
-
 from .connection_errors import ProxyRefusal
 from .node_url import is_local_link
 
 _PORTS: Final = {"http": 80, "https": 443}
-_ANSWER_BYTES: Final = 2**20
-"""The read size for the proxy's answer. It exceeds a stream's buffer, so a read leaves nothing buffered."""
 
 
 def proxy_for(host: str, port: int) -> str | None:
@@ -32,14 +27,14 @@ def proxy_for(host: str, port: int) -> str | None:
     from urllib import request  # slow to import
 
     exempt = _variable("no_proxy").replace(",", " ").split()
-    if "*" in exempt or is_local_link(f"//{_authority(host, port)}"):
+    if "*" in exempt or is_local_link(f"//{authority(host, port)}"):
         return None
     for entry in exempt:
         with suppress(ValueError):
             if ip_address(host) in ip_network(entry, strict=False):
                 return None
     names = {"no": ",".join(entry.removeprefix("*") for entry in exempt)}
-    is_exempt = request.proxy_bypass_environment(_authority(host.rstrip("."), port), names)  # type: ignore[attr-defined]
+    is_exempt = request.proxy_bypass_environment(authority(host.rstrip("."), port), names)  # type: ignore[attr-defined]
     return None if is_exempt else proxy
 
 
@@ -47,17 +42,19 @@ def _variable(name: str) -> str:
     return os.environ.get(name, os.environ.get(name.upper(), "")).strip()
 
 
-def _authority(host: str, port: int) -> str:
+def authority(host: str, port: int) -> str:
+    """Return a host and a port as they stand in a URL."""
     return f"[{host}]:{port}" if ":" in host else f"{host.encode('idna').decode('ascii')}:{port}"
 
 
-def read_proxy(address: str) -> tuple[SplitResult, int]:
-    """Return the parts of a proxy's address, and its port. Raise ProxyRefusal if it cannot be used."""
+def read_proxy(address: str) -> tuple[str, dict[str, str]]:
+    """Return a proxy's URL without its credentials, and the headers that carry them. Raise ProxyRefusal if it cannot be used."""
     with suppress(ValueError):
         parts = urlsplit(address if "://" in address else f"http://{address}")
         is_escaped = "@" not in parts.path + parts.query + parts.fragment
         if parts.scheme in _PORTS and is_escaped and (parts.hostname or "").encode("idna"):
-            return parts, parts.port or _PORTS[parts.scheme]
+            url = f"{parts.scheme}://{authority(parts.hostname or '', parts.port or _PORTS[parts.scheme])}"
+            return url, {} if parts.username is None else {"Proxy-Authorization": basic_credentials(parts)}
     raise ProxyRefusal(
         "its value is not the URL of an HTTP proxy",
         "set HTTPS_PROXY to http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with a percent-encoded password",
@@ -70,34 +67,18 @@ def basic_credentials(url: SplitResult) -> str:
     return f"Basic {base64.b64encode(account).decode('ascii')}"
 
 
-async def open_tunnel(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, proxy: SplitResult, host: str, port: int
-) -> None:
-    """Ask a connected proxy for a tunnel to a server. Raises OSError."""
-    target, protocol = _authority(host, port), h11.Connection(h11.CLIENT)
-    headers = [("Host", target)]
-    if proxy.username is not None:
-        headers.append(("Proxy-Authorization", basic_credentials(proxy)))
-    for part in (h11.Request(method="CONNECT", target=target, headers=headers), h11.EndOfMessage()):
-        writer.write(protocol.send(part) or b"")
-    try:
-        while not isinstance(answer := protocol.next_event(), h11.Response):
-            if answer is h11.NEED_DATA:
-                protocol.receive_data(await reader.read(_ANSWER_BYTES))
-    except h11.ProtocolError:
-        raise ConnectionAbortedError("it did not send an HTTP response") from None
-    status = answer.status_code
+def proxy_refusal(status: int, server: str) -> ProxyRefusal:
+    """Return the error for the status with which a proxy refused a tunnel to `server`."""
     if status in {HTTPStatus.PROXY_AUTHENTICATION_REQUIRED, HTTPStatus.UNAUTHORIZED}:
-        raise ProxyRefusal(
+        return ProxyRefusal(
             f"it requires a valid user name and password (status {status})",
             "set HTTPS_PROXY to http://USER:PASSWORD@HOST:PORT, with a percent-encoded password",
         )
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-        raise ProxyRefusal(
+        return ProxyRefusal(
             f"it could not connect to the node (status {status})",
             "check the node's address, and ask its operator whether it is running",
         )
-    if status >= HTTPStatus.MULTIPLE_CHOICES:
-        raise ProxyRefusal(
-            f"it refused the connection (status {status})", f"ask the proxy's administrator to allow {target}"
-        )
+    return ProxyRefusal(
+        f"it refused the connection (status {status})", f"ask the proxy's administrator to allow {server}"
+    )
