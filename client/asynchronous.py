@@ -28,7 +28,7 @@ from facechain.client.auditing.trust.trust_store import TrustStore, read_network
 from facechain.client.base.api_tokens import client_for
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.default_node import address_and_data_dir, is_read_only_default
-from facechain.client.base.errors import CheckFailedError
+from facechain.client.base.errors import CheckFailedError, UsageError
 from facechain.client.base.events import follow
 from facechain.client.base.file_errors import reading_input
 from facechain.client.base.hash_parsing import read_digest
@@ -845,14 +845,27 @@ class AsyncNodeClient:
         wanted = subject if isinstance(subject, Path) else _read_id(subject)
         return await save_images(self.api, wanted, key, folder, trusted=self._trusted)
 
-    def events(self, *, statement: bytes | None = None) -> AsyncGenerator[Event, None]:
-        """Yield the node's events, such as new blocks and changes in a statement's status, indefinitely.
+    def events(
+        self, *, statement: bytes | None = None, from_height: int | None = None
+    ) -> AsyncGenerator[Event, None]:
+        """Yield a `TipEvent` for each block, a `ReceiptEvent` for each of its statements, and the node's other events.
 
-        Pass a statement's id as `statement` to leave out the status changes of all other statements. The
-        client reconnects if the connection breaks. Events that occur while it is disconnected are lost, but
-        the current tip is reported.
+        The client reconnects if the connection breaks, and then reports the blocks and reorganisations that it has
+        missed. Other events of that time, such as alarms and dropped statements, are lost.
+
+        Args:
+            statement: the id of the only statement whose receipts are wanted.
+            from_height: the first block to report. By default, the events begin with the current tip.
+
+        Raises:
+            UnreachableError: the node cannot be reached at first, or stays away for `patience_seconds`.
+            RefusedError: the node has pruned a block that was not yet reported.
         """
-        return follow(self.api, statement=statement, patience_seconds=self._patience_seconds)
+        if from_height is not None and not (type(from_height) is int and from_height >= 0):
+            raise UsageError(f"from_height must be a whole number that is not negative, not {from_height!r}")
+        return follow(
+            self.api, statement=statement, from_height=from_height, patience_seconds=self._patience_seconds
+        )
 
 
 def _read_id(given: Id) -> bytes:

@@ -6,6 +6,7 @@ Each method runs the method of the same name of `AsyncNodeClient` on an event lo
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator
+from concurrent.futures import CancelledError
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -116,9 +117,13 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
             )
         )
 
-    def events(self, *, statement: bytes | None = None) -> Iterator[Event]:
-        """Yield events, such as new blocks and changes in a statement's status; see `AsyncNodeClient.events`."""
-        yield from self._iterate(self._client.events(statement=statement))
+    def events(self, *, statement: bytes | None = None, from_height: int | None = None) -> Iterator[Event]:
+        """Yield the node's events until another thread closes the client; see `AsyncNodeClient.events`."""
+        try:
+            yield from self._iterate(self._client.events(statement=statement, from_height=from_height))
+        except CancelledError:
+            if self._thread is not None:
+                raise
 
     def _iterate(self, items: AsyncGenerator[ResultT, None]) -> Iterator[ResultT]:
         """Iterate over an asynchronous generator from blocking code, by running it in the client's thread."""

@@ -14,6 +14,7 @@ from facechain.client import (
     Event,
     NodeBusy,
     ReceiptEvent,
+    RefusedError,
     TipEvent,
     UnreachableError,
 )
@@ -30,19 +31,34 @@ def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(events, "PAUSE_SECONDS", 0.001)
 
 
-def tip(height: int) -> bytes:
-    data = {"height": height, "hash": f"{height:064x}", "time_ms": 0, "statements": 0, "disconnected": 0}
+def tip(height: int, name: int | None = None) -> bytes:
+    data = {
+        "height": height,
+        "hash": f"{name or height:064x}",
+        "time_ms": 0,
+        "statements": 0,
+        "disconnected": 0,
+    }
     return f"event: tip\ndata: {json.dumps(data)}\n\n".encode()
 
 
-def connections(*each: bytes | int) -> Handler:
+def block(height: int, name: int, parent: int) -> dict:
+    hashes = {"hash": f"{name:064x}", "previous": f"{parent:064x}", "statements": [{"id": f"{name:064x}"}]}
+    return {"height": height, "time_ms": 0, "pruned": False, **hashes}
+
+
+def connections(*each: bytes | int, chain: dict[int, dict] | None = None) -> Handler:
     """Say one of these on each connection, or answer with a status; fall silent on the last.
 
-    What does not end with a line breaks off.
+    What does not end with a line breaks off. `chain` has the blocks by height.
     """
+    chain = {height: block(height, height, height - 1) for height in range(1, 9)} if chain is None else chain
     left = list(each)
 
     async def handler(request: web.Request) -> web.StreamResponse:
+        if request.path.startswith("/v1/blocks/"):
+            found = chain.get(int(request.url.name))
+            return web.json_response(found or {"error": {}}, status=200 if found else 404)
         content = left.pop(0)
         if isinstance(content, int):
             body = {"error": {"code": "too-many-listeners", "message": "come again"}}
@@ -64,14 +80,59 @@ async def first(stream: AsyncIterator[Event], count: int) -> list[Event]:
     return [await anext(stream) for _ in range(count)]
 
 
-async def test_a_broken_connection_is_made_again_and_tells_no_tip_twice(serve: Serve) -> None:
+async def test_reconnecting_reports_no_tip_twice(serve: Serve) -> None:
     said = (tip(1) + tip(2), 503, tip(2)[:30], tip(2) + b": still here\n\n" + tip(3))
     async with (
         AsyncNodeClient(await serve(connections(*said))) as node,
         aclosing(node.events()) as stream,
     ):
-        found = await first(stream, 3)
+        found = await first(stream, 5)
     assert [event.height for event in found if isinstance(event, TipEvent)] == [1, 2, 3]
+
+
+async def test_blocks_and_statements_of_an_outage_are_reported(serve: Serve) -> None:
+    async with (
+        AsyncNodeClient(await serve(connections(tip(1), tip(3)))) as node,
+        aclosing(node.events()) as stream,
+    ):
+        found = await first(stream, 5)
+    assert [(event.kind, event.height) for event in found] == [
+        ("tip", 1), ("tip", 2), ("receipt", 2), ("tip", 3), ("receipt", 3)
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    "new_blocks, height, disconnected",
+    [
+        ({2: block(2, 22, 1), 3: block(3, 33, 22), 4: block(4, 44, 33)}, 2, 2),
+        ({3: block(3, 33, 2)}, 3, 1),
+        ({}, 2, 1),
+    ],
+    ids=["longer", "same height", "shorter"],
+)
+async def test_reorganisation_during_an_outage_is_reported(
+    new_blocks, height, disconnected, serve: Serve
+) -> None:
+    chain = {height: block(height, height, height - 1) for height in (1, 2, 3)}
+    after = {1: chain[1], 2: chain[2]} | new_blocks
+    address = await serve(
+        connections(tip(3), tip(max(after), int(after[max(after)]["hash"], 16)), chain=chain)
+    )
+    async with AsyncNodeClient(address) as node, aclosing(node.events(from_height=1)) as stream:
+        await first(stream, 6)
+        chain.clear()
+        chain.update(after)
+        event = await anext(stream)
+    assert event.height == height
+    assert event.hash.hex() == after[height]["hash"]
+    assert event.disconnected == disconnected
+
+
+async def test_pruned_block_is_an_error(serve: Serve) -> None:
+    address = await serve(connections(tip(2), chain={1: block(1, 1, 0) | {"pruned": True}}))
+    async with AsyncNodeClient(address) as node, aclosing(node.events(from_height=1)) as stream:
+        with pytest.raises(RefusedError, match="pruned block 1"):
+            await anext(stream)
 
 
 async def test_a_kind_that_is_not_known_is_handed_on(serve: Serve) -> None:
@@ -118,3 +179,10 @@ async def test_a_node_tells_of_blocks_and_receipts(image_node: ApiThread) -> Non
             found += await first(stream, 1)
     assert found[-1].id == receipt.parts[0].id
     assert "tip" in {event.kind for event in found}
+    async with (
+        AsyncNodeClient(image_node.url) as node,
+        aclosing(node.events(from_height=0, statement=found[-1].id)) as stream,
+    ):
+        replayed = await first(stream, found[-1].height + 2)
+    assert [event.height for event in replayed[:-1]] == list(range(found[-1].height + 1))
+    assert replayed[-1] == found[-1]
