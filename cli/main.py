@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.consensus.base.steps import Command, Step, StepKind, kind_of
-from facechain.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
+from facechain.system.platforms import IS_POSIX, UnsupportedSystemError, escape_unwritable_output
 from facechain.system.process_setup import (
     drop_unwritable_output,
     limit_blas_threads,
@@ -286,7 +286,7 @@ def main() -> None:
     """Run the command line and exit with its code. This is the `facechain` console script."""
     obey_sigterm_as_first_process()
     open_closed_streams()
-    use_utf8_output()
+    escape_unwritable_output()
     limit_blas_threads()
     replace_unknown_home()
     gc.set_threshold(*_GC_THRESHOLDS)

@@ -1,5 +1,6 @@
 """Tells Linux, macOS and Windows apart, and refuses what the running system cannot do."""
 
+import codecs
 import io
 import os
 import sys
@@ -29,6 +30,8 @@ IS_LINUX: Final[bool] = IS_POSIX and sys.platform.startswith("linux")
 HAS_BUILT_IN_DESKTOP: Final[bool] = not IS_POSIX or sys.platform.startswith("darwin")
 """Whether programs can show a window without an X11 or Wayland display, as on macOS and Windows."""
 
+_ESCAPE: Final = "facechain-escape"
+
 
 class UnsupportedSystemError(ExplainedError):
     """A command or function cannot run on this operating system."""
@@ -45,9 +48,24 @@ def host_name() -> str:
     return os.uname().nodename if IS_POSIX else os.environ.get("COMPUTERNAME", "")
 
 
-def use_utf8_output() -> None:
-    """On Windows, write redirected output as UTF-8. The default code page cannot represent every name."""
-    if not IS_POSIX:
-        for stream in (sys.stdout, sys.stderr):
-            if isinstance(stream, io.TextIOWrapper):
-                stream.reconfigure(encoding="utf-8", errors="backslashreplace")
+def escape_unwritable_output() -> None:
+    """Escape the characters that the output's encoding lacks, such as those of a title in another script.
+
+    On Windows, redirected output is written as UTF-8, because the default code page lacks so many.
+    """
+    codecs.register_error(_ESCAPE, _escape)
+    for stream in (sys.stdout, sys.stderr):
+        if not isinstance(stream, io.TextIOWrapper):
+            continue
+        if not IS_POSIX:
+            stream.reconfigure(encoding="utf-8", errors="backslashreplace")
+        elif stream is sys.stdout:  # Python escapes stderr by itself
+            stream.reconfigure(errors=_ESCAPE)
+
+
+def _escape(error: UnicodeError) -> tuple[str | bytes, int]:
+    """Write the undecodable bytes of a file name as they were, and escape any other character."""
+    try:
+        return codecs.lookup_error("surrogateescape")(error)
+    except UnicodeError:
+        return codecs.backslashreplace_errors(error)
