@@ -8,6 +8,7 @@ The commands and other programs use this package to call a node's HTTP API. It t
     detecting                   checking whether an image is marked or registered as AI-generated
     compliance                  the report on the EU's Code of Practice
     fetching                    making a published batch a data set in a folder
+    image_dataset               loading a batch folder for training
     decrypting                  decrypting the images of private batches
     administering               an administrator's proposals, and the procedure for a stolen key
     witnessing                  an administrator's votes for checkpoints
@@ -83,6 +84,7 @@ if TYPE_CHECKING:
     from .asynchronous import AsyncNodeClient
     from .decrypting import SavedImages
     from .detecting import Detected
+    from .image_dataset import ImageDataset
     from .keys import read_key, read_view_key
     from .synchronous import NodeClient
 
@@ -114,6 +116,7 @@ __all__ = [
     "FetchedBatch",
     "Finding",
     "Genesis",
+    "ImageDataset",
     "ImageProblem",
     "ImageReceipt",
     "ImageStatus",
@@ -202,6 +205,7 @@ _MODULES = {
     ".detecting": "Detected",
     ".fetching.fetch": "restore_batch",
     ".fetching.results": "FetchedBatch",
+    ".image_dataset": "ImageDataset",
     ".keys": "read_key read_view_key",
     ".marking.asynchronous": "AsyncMarkingClient",
     ".marking.queue": "BacklogFullError",

@@ -1,0 +1,62 @@
+"""Produced and fetched batches as data sets for training."""
+
+import json
+import math
+import pickle
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.client import ImageDataset, NodeClient, UsageError
+from support.chain import SUBMITTER
+from support.submitting import images, produced
+
+
+@pytest.fixture
+def client(image_node, tmp_path):
+    with NodeClient(
+        image_node.url, token=image_node.token, network=image_node.genesis.network_id.hex()
+    ) as node:
+        yield node
+
+
+def test_fetched_batch_has_labels_and_leaves_out_a_withdrawn_image(client, tmp_path):
+    batch, copy = produced(tmp_path / "batch"), tmp_path / "copy"
+    receipt = client.submit(batch, key=SUBMITTER, wait=1)
+    client.fetch(receipt.batch, copy)
+    assert len(ImageDataset(copy)) == 4
+    client.retract(batch / "images/00000000.png", key=SUBMITTER, reason="a test", wait=1)
+    client.fetch(receipt.batch, copy)
+    data_set = pickle.loads(pickle.dumps(ImageDataset(copy, transform=np.flipud)))
+    pixels, labels = data_set[0]
+    assert len(data_set) == 3
+    with Image.open(batch / "images/00000001.png") as image:
+        assert np.array_equal(pixels, np.flipud(image))
+    assert labels["cluster"] == client.audit(copy / data_set.names[0]).provenance.record.cluster
+
+
+def test_published_folder_has_the_labels_of_its_own_table(client, tmp_path):
+    folder = images(tmp_path / "own", 2)
+    first, second = sorted(path.name for path in folder.iterdir())
+    (folder / "labels.csv").write_text(f"File;Age\n{second};young\n")
+    client.fetch(client.submit(folder, key=SUBMITTER, wait=1, publish_folder=True).batch, tmp_path / "copy")
+    data_set = ImageDataset(tmp_path / "copy")
+    assert data_set.names == (first, second)
+    assert [labels for _, labels in data_set] == [{"age": ""}, {"age": "young"}]
+
+
+def test_rows_that_lead_elsewhere_are_ignored_and_gaps_are_filled(tmp_path):
+    (tmp_path / "set").mkdir()
+    first, second = sorted(f"images/{path.name}" for path in images(tmp_path / "set/images", 2).iterdir())
+    rows = [{"file_name": first, "score": 0.5}, {"file_name": second}, {"file_name": f"../set/{first}"}]
+    Path(tmp_path, "set/metadata.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    data_set = ImageDataset(tmp_path / "set")
+    assert data_set.names == (first, second)
+    assert math.isnan(data_set[1][1]["score"])
+
+
+def test_other_folder_is_a_usage_error(tmp_path):
+    with pytest.raises(UsageError, match="`produce` or `fetch`"):
+        ImageDataset(images(tmp_path / "plain", 1))
