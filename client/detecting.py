@@ -11,18 +11,27 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
+from facechain.client.auditing.image.evidence_json import (
+    UNREADABLE,
+    printable_name,
+    reasons_json,
+    reproduction_json,
+)
 from facechain.client.auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
 from facechain.client.auditing.trust.cut_off import cut_off_warning
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, ExitCode, UnreachableError, UsageError
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.short_repr import short_repr
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.regeneration_result import Reproduction
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
+    from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.media.files.image_finder import LeftOut
     from facechain.media.marks.facts.trust_lists import TrustLists
     from facechain.media.verdict.combine_signals import NoLookup
@@ -30,6 +39,11 @@ if TYPE_CHECKING:
     from facechain.media.verdict.registry_search import Lookup
     from facechain.media.verdict.results import Detection
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
+
+_OF_THE_NODE: Final = frozenset(
+    {Cause.UNVOUCHED, Cause.SEARCH_INCOMPLETE, Cause.NODE_BEHIND, Cause.SUBMISSIONS_WAITING}
+)
 
 
 @short_repr("name", "found", "error", "regenerated")
@@ -50,11 +64,43 @@ class Detected:
     """Any extra data in the file besides one image and its metadata; see `AuditedImage.further_data`."""
     cut_off: str | None = None
     """A sentence that says how old the evidence is, if the node may have missed blocks."""
+    is_file_examined: bool = True
+    """False for a Pillow image, of which only the pixels were checked."""
 
     @property
     def regenerated(self) -> bool | None:
         """Whether the registered model and seed produced the same pixels on this machine. None if not tried."""
         return None if self.reproduction is None else self.reproduction.regenerated
+
+    @property
+    def provenance(self) -> Provenance | None:
+        """Who registered the image or its original, when, and with which model. None if that is not known."""
+        return None if self.found is None or self.found.lookup is None else self.found.lookup.provenance
+
+    @property
+    def cautions(self) -> list[Reason]:
+        """What the search found out about the node and its chain, and not about the image."""
+        lookup = None if self.found is None else self.found.lookup
+        return (
+            []
+            if lookup is None
+            else [reason for reason in lookup.judgement.reasons if reason.cause in _OF_THE_NODE]
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the object that `facechain detect --json` prints."""
+        content = {"picture": printable_name(self.name), "exit_code": int(self.exit_code)}
+        if self.found is None:
+            return {**content, "result": UNREADABLE, "headline": self.error, "layers": []}
+        provenance = self.provenance
+        return {
+            **content,
+            **self.found.as_json(),
+            **reproduction_json(self.reproduction),
+            "terms": None if provenance is None else registered_terms(provenance),
+            "cut_off": self.cut_off,
+            "cautions": reasons_json(self.cautions),
+        }
 
 
 @dataclass(slots=True, kw_only=True)
@@ -94,10 +140,10 @@ class MarkDetector:
             name, data = item
             yield _unreadable(name, data) if isinstance(data, ClientError) else await self._check(data, name)
 
-    async def detect(self, data: bytes, name: str) -> Detected:
-        """Check the bytes of one image file for signs of AI generation. `name` identifies it in the result."""
+    async def detect(self, data: bytes, name: str, *, is_file: bool = True) -> Detected:
+        """Check the bytes of one image file, or of a `GivenImage`. `name` identifies it in the result."""
         with self._regenerator() as regenerator:
-            return await self._regenerated(regenerator, await self._check(data, name))
+            return await self._regenerated(regenerator, await self._check(data, name, is_file=is_file))
 
     def _regenerator(self) -> Regenerator:
         return Regenerator(self.client, RegenerationPolicy(regenerate=self.regenerate))
@@ -114,14 +160,14 @@ class MarkDetector:
             )  # it could not be checked; a mismatch has failed above
         return item
 
-    async def _check(self, data: bytes, name: str) -> Detected:
+    async def _check(self, data: bytes, name: str, *, is_file: bool = True) -> Detected:
         from facechain.media.pixels.pixel_hashing import ImageRejected
         from facechain.media.verdict.detect import detect_image
         from facechain.media.verdict.results import Finding
 
         try:
             found, image = await detect_image(
-                data, self._look_up, in_thread, trust=self.trust, trustmarks=self.trustmarks
+                data, self._look_up, in_thread, trust=self.trust, trustmarks=self.trustmarks, is_file=is_file
             )
         except ImageRejected as error:
             return _unreadable(name, UsageError(name).because(error))
@@ -134,6 +180,7 @@ class MarkDetector:
             name=name,
             cut_off=None if found.lookup is None else self._cut_off[0],
             found=found,
+            is_file_examined=is_file,
             exit_code=ExitCode.UNREACHABLE if needs_node else found.finding.exit_code,
             further_data=None if isinstance(image, ImageRejected) else image.further_data,
         )

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from facechain.client.auditing.image.evidence_json import checks_json, reasons_json
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.display import date_text
 from facechain.media.verdict.sentence_formatting import sentence
 
 from .answer import USUAL_STEPS, Answer, explain_other_network, remedy
-from .audit import checks_json, reasons_json
 from .evidence_checks import verdict_lines
 
 if TYPE_CHECKING:

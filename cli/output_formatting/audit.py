@@ -1,22 +1,15 @@
-"""Formats the result of an audit as JSON and as text. The result itself is decided in `client.auditing`."""
+"""Formats the result of an audit as text. The result itself is decided in `client.auditing`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.auditing.image.audit import Audit, AuditedRegistration, Result
-from facechain.consensus.audit.anonymization_review_claims import (
-    declared_review,
-)
+from facechain.client.auditing.image.evidence_json import is_covered
 from facechain.consensus.audit.combine_registrations import objections
-from facechain.consensus.audit.model_terms import (
-    has_declared_origin,
-    registered_terms,
-)
-from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.audit.registration_tally import RegistrationTally
-from facechain.consensus.audit.revocation import Cause, Reason
+from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.display import SHORT_ID_DIGITS, counted, time_text
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -41,7 +34,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.image.regeneration_result import Reproduction
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.consensus.audit.evidence_verification import Verdict
-    from facechain.consensus.audit.extract_provenance import Provenance, StageFact
+    from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.consensus.audit.judgement import JudgedClaim
     from facechain.consensus.audit.not_found_reliability import Search
     from facechain.media.matching.comparison import Comparison
@@ -56,13 +49,6 @@ _MAY_BE_WITHDRAWN: Final = (
     "The node reported no withdrawal of this image, but did not prove that there is none."
 )
 
-HEADLINES: Final = {
-    Result.VERIFIED: "claimed synthetic: registered, verified",
-    Result.ALTERED: "altered copy of a registered image",
-    Result.NOT_FOUND: "not registered on this network",
-    Result.FAILED: "the evidence is not valid",
-}
-"""The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
 
 _DETECT: Final = Command("facechain detect FILE")
 _AUDIT_THE_FILE: Final = Step(
@@ -74,27 +60,20 @@ _OTHER_IMAGE: Final = (
 _NOT_ITS_MODEL: Final = Step("do not treat this image as synthetic, and tell the network's operator")
 
 
-def headline(audit: Audit) -> str:
-    """Return the one-line summary of an audit, in the wording that JSON and CSV output use."""
-    if audit.judgement is None:
-        return HEADLINES[audit.result]
-    return audit.judgement.headline + ("" if audit.erased_by is None else "; the file was erased")
-
-
 def terminal_headline(audit: Audit) -> str:
     """Return the one-line summary of an audit for people. JSON and CSV output keep the wording of `headline`."""
     judgement, claim = audit.judgement, audit.primary
     if judgement is None:
-        return headline(audit)
+        return audit.headline
     if claim is None and judgement.search is not None:
         if audit.result is Result.NOT_FOUND:
             return f"not registered on network {judgement.search.network_name}"
         return f"it may or may not be registered, because {judgement.reasons[0].text}"
     if claim is None or claim.provenance is None:
-        return headline(audit)
+        return audit.headline
     if audit.result is not Result.VERIFIED:
         original = claim.provenance.record.pixel_hash.hex()
-        text = headline(audit).replace(original, original[:SHORT_ID_DIGITS])
+        text = audit.headline.replace(original, original[:SHORT_ID_DIGITS])
         match = None if audit.lookup is None else audit.lookup.match
         if audit.result is Result.ALTERED and match is not None:
             return f"not registered itself, but {'an ' if match.is_confirmed and match.part is None else ''}{text}"
@@ -107,71 +86,6 @@ def terminal_headline(audit: Audit) -> str:
         "" if audit.erased_by is None else "the file was erased",
     )
     return "; ".join(filter(None, clauses))
-
-
-def judgement_json(audit: Audit) -> dict[str, Any]:
-    """Return the JSON fields with an audit's result, severity, headline and reasons."""
-    judgement = audit.judgement
-    return {
-        "result": audit.result.value,
-        "severity": None if judgement is None else judgement.severity.label,
-        "headline": headline(audit),
-        "reasons": reasons_json(() if judgement is None else judgement.reasons),
-    }
-
-
-def reasons_json(reasons: Sequence[Reason]) -> list[dict[str, Any]]:
-    """Return an audit's problems and cautions as JSON."""
-    return [
-        {
-            "cause": reason.cause.value,
-            "severity": reason.severity.label,
-            "text": reason.text,
-            "remedy": reason.remedy or None,
-        }
-        for reason in reasons
-    ]
-
-
-def audit_json(audit: Audit) -> dict[str, Any]:
-    """Return an audit as the object that --json prints."""
-    image, match = audit.image, _match_json(audit)
-    search = None if audit.judgement is None else audit.judgement.search
-    return {
-        **judgement_json(audit),
-        "hash": audit.digest.hex(),
-        "cut_off": audit.cut_off,
-        "image": None
-        if image is None
-        else {
-            "path": image.path,
-            "file_hash": image.file_hash.hex(),
-            "pixel_hash": None if image.pixel_hash is None else image.pixel_hash.hex(),
-            "look": image.phash.hex(),
-        },
-        "network_trusted": audit.network_trusted,
-        "searched": None if search is None else search.facts(),
-        "confirmed": None if match is None else match["confirmed"],
-        "match": match,
-        "erased": audit.erased_by is not None,
-        "erased_by": None if audit.erased_by is None else audit.erased_by.hex(),
-        "claims": [claim_json(claim) for claim in audit.claims],
-        **reproduction_json(audit.reproduction),
-    }
-
-
-def reproduction_json(found: Reproduction | None) -> dict[str, Any]:
-    """Return the JSON fields on generating an image again."""
-    regenerated = None if found is None else found.regenerated
-    levels = None if found is None else found.difference_levels
-    return {
-        "regenerated": regenerated,
-        "exact": regenerated and levels == 0,
-        "difference_levels": levels,
-        "proven": found is not None and found.is_proven,
-        "regeneration": None if found is None else found.text,
-        "further_data": None if found is None else found.further_data,
-    }
 
 
 def reproduction_line(found: Reproduction) -> str:
@@ -204,122 +118,6 @@ def reproduction_note(found: Reproduction | None) -> str:
     if found is not None and found.further_data is not None:
         return f" (not proven: {found.text})"
     return " (regenerated on this machine)" if found is not None and found.regenerated else ""
-
-
-def _match_json(audit: Audit) -> dict[str, Any] | None:
-    from facechain.media.pixels.perceptual_hashing import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
-
-    match = None if audit.lookup is None else audit.lookup.match_json()
-    if match is None:
-        return None
-    return {
-        **match,
-        "recomputed_from_pixels": match["comparison"] is not None,
-        "false_match_rate_bound": MATCH_FALSE_RATE_BOUND,
-        "pairs_measured": MATCH_PAIRS_MEASURED,
-    }
-
-
-def claim_json(claim: AuditedRegistration) -> dict[str, Any]:
-    """Return the JSON for one registration of the audited image, with the outcome of each check."""
-    judged = claim.judged
-    return {
-        "judged": None if judged is None else judged.result.value,
-        "vouched_by": None if judged is None or judged.voucher is None else judged.voucher.value,
-        "as_of_ms": None if judged is None else judged.as_of_ms,
-        "verified": claim.verdict.is_verified,
-        "recoded": claim.verdict.is_recoded,
-        **checks_json(claim.verdict),
-        "story": None if claim.provenance is None else provenance_json(claim.provenance),
-    }
-
-
-def checks_json(verdict: Verdict) -> dict[str, Any]:
-    """Return the JSON fields that list the checks run on a proof (`layers`), and name the one that failed, if any."""
-    return {
-        "failed_layer": None if verdict.failure is None else verdict.failure.name,
-        "layers": [
-            {"name": check.name, "status": check.status.value, "detail": check.detail}
-            for check in verdict.layers
-        ],
-    }
-
-
-def provenance_json(provenance: Provenance) -> dict[str, Any]:
-    """Return an image's provenance as JSON."""
-    from facechain.consensus.image_records import NO_CLUSTER
-
-    record = provenance.record
-    return {
-        "network": {"name": provenance.network_name, "id": provenance.network_id.hex()},
-        "author": provenance.author.hex(),
-        "author_name": provenance.author_name,
-        "batch": provenance.batch.hex(),
-        "record_index": provenance.record_index,
-        "record_count": provenance.header.record_count,
-        "pixel_hash": record.pixel_hash.hex(),
-        "file_hash": record.file_hash.hex(),
-        "generator_index": record.generator_index,
-        "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
-        "width": provenance.header.width,
-        "height_pixels": provenance.header.height,
-        "public": provenance.header.public,
-        "publication": provenance.publication.value,
-        "time": {
-            "not_before_ms": provenance.not_before_ms,
-            "not_after_ms": provenance.not_after_ms,
-            "claimed_ms": provenance.claimed_time_ms,
-        },
-        "block": {
-            "height": provenance.height,
-            "hash": provenance.block_hash.hex(),
-            "sealed_by": provenance.sealed_by.hex(),
-        },
-        "confirmations": provenance.confirmations,
-        "tip": {"height": provenance.tip_height, "hash": provenance.tip_hash.hex()},
-        "checkpoint": provenance.checkpoint_height,
-        "covered_by_checkpoint": _is_covered(provenance),
-        "model": _stage_json(provenance.model),
-        "terms": registered_terms(provenance),
-        "origin_declared": has_declared_origin(provenance),
-        "filter": NONE if provenance.filter is None else _stage_json(provenance.filter),
-        "stages": [_stage_json(fact) for fact in provenance.stages],
-        "retracted_height": provenance.retracted_height or None,
-        "record_retractions": [
-            {"author": author.hex(), "reason": reason} for author, reason in provenance.record_retractions
-        ],
-        "disputed_since": provenance.disputed_since,
-        "attested_by": [author.hex() for author in provenance.attestations],
-        "attested_by_own_author": provenance.attested_by_own_author,
-        "attested_keys": provenance.attested_keys,
-        **({"review": _review_json(provenance)} if provenance.has_replaced_faces else {}),
-    }
-
-
-def _review_json(provenance: Provenance) -> dict[str, Any] | None:
-    review = provenance.model and declared_review(
-        provenance.model.stage.details, provenance.record.pixel_hash
-    )
-    return {"checked": review.is_checked, "faces_kept": review.faces_kept} if review else None
-
-
-def _stage_json(fact: StageFact | None) -> dict[str, Any] | None:
-    if fact is None:
-        return None
-    return {
-        "id": fact.id.hex(),
-        "author": fact.author.hex(),
-        "stage_type": fact.stage.stage_type.label,
-        "name": fact.stage.name,
-        "artifact": fact.stage.artifact.hex(),
-        "details": dict(fact.stage.details),
-        "warning": stage_warning(dict(fact.stage.details)),
-        "retractions": [{"author": author.hex(), "reason": reason} for author, reason in fact.retractions],
-    }
-
-
-def _is_covered(provenance: Provenance) -> bool:
-    return provenance.checkpoint_height is not None and provenance.checkpoint_height >= provenance.height
 
 
 def audit_answer(
@@ -525,7 +323,7 @@ def _is_final(claim: JudgedClaim, provenance: Provenance) -> bool:
     if any(reason.cause is Cause.DESCENT_UNPROVEN for reason in claim.reasons):
         return False
     is_signed = claim.seen is not None and claim.seen.height >= provenance.height
-    return _is_covered(provenance) and (is_signed or claim.voucher is not TrustAnchorKind.HEADERS)
+    return is_covered(provenance) and (is_signed or claim.voucher is not TrustAnchorKind.HEADERS)
 
 
 def _file_row(audit: Audit, provenance: Provenance) -> Iterator[Row]:
@@ -593,7 +391,7 @@ def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[Row]:
     yield "confirmations", f"{provenance.confirmations}, as of block {provenance.tip_height}"
     covered = (
         f"covered by the checkpoint at height {provenance.checkpoint_height}"
-        if _is_covered(provenance)
+        if is_covered(provenance)
         else _NO_CHECKPOINT
     )
     yield "checkpoint", covered

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from facechain.cli.errors import ExitCode, UsageError
+from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.client.auditing.image.image_reading import read_image_file
 from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.media.pixels.pixel_hashing import file_hash
@@ -30,7 +31,6 @@ from .bulk_audit_lines import (
     csv_line,
     gone_line,
     json_line,
-    printable_name,
     row_of,
 )
 

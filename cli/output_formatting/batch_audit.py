@@ -1,21 +1,18 @@
-"""Formats the audit of a whole batch as text and as JSON."""
+"""Formats the audit of a whole batch as text."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from facechain.client.auditing.data_set.results import BatchAudit
 from facechain.client.auditing.image.bulk_audit import ImageProblem
-from facechain.client.base.node_url import without_credentials
+from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.revocation import Reason
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Step
-from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
-from facechain.media.dataset.title import title_of
-from facechain.media.marks.generator_model import common_model, name_for_programs
+from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
 from facechain.media.verdict.sentence_formatting import sentence
 
 from .answer import (
@@ -26,17 +23,14 @@ from .answer import (
     remedy,
 )
 from .audit import batch_rows
-from .bulk_audit_lines import printable_name
 from .data_set_statements import (
     EXACT,
     HASHES_PROVEN,
-    LIST_REMOVED,
     WITHDRAWALS_UNPROVEN,
     completeness,
     detail_lines,
     fault_rows,
     file_detail_rows,
-    files_json,
     found_images_proven,
     images_here,
     missing_list_lines,
@@ -59,49 +53,6 @@ _PASS_SUBSET: Final = Step(
 )
 _NO_FILES: Final = "The files were not compared. To compare them, run `facechain fetch` and audit the folder."
 _NO_LABELS: Final = f"Incomplete: the author's published labels, {PUBLISHED_LABELS_FILE}, are missing."
-
-
-def batch_json(found: BatchAudit) -> dict[str, Any]:
-    """Return the audit of a batch as an object, for the summary that --json prints with --out."""
-    model = common_model(found.batch)
-    return {
-        "id": found.batch.id.hex(),
-        "result": found.result.value,
-        "headline": _headline(found),
-        "proven": found.is_proven,
-        "contents_proven": found.are_contents_proven,
-        "exact": found.is_exact,
-        "why_not_exact": found.why_not_exact,
-        "complete": None if found.folder is None else found.is_complete,
-        "path": None if found.folder is None else str(found.folder),
-        "title": title_of(found.batch.provenance),
-        "newer_version": found.newer_version and found.newer_version.to_json(),
-        "network_from_link": found.network_from_link,
-        "authors": [key.hex() for key in found.batch.authors],
-        "model": None if model is None else name_for_programs(model),
-        "terms": batch_terms(found.batch),
-        "registered": found.registered,
-        "present": None if found.folder is None else found.present,
-        "moved": found.moved,
-        "not_at_signed_paths": found.not_at_signed_paths,
-        "attachments": found.attachments,
-        "shards": found.shards,
-        "unregistered_in_shards": found.unregistered_in_shards,
-        "not_looked_into": found.not_looked_into,
-        "excused": found.excused,
-        "tried": found.tried,
-        "reproduced": found.reproduced,
-        "problems": {problem.value: list(names) for problem, names in found.problems.items()},
-        **files_json(found),
-        "left_out": {"charts": found.charts, "hidden": found.hidden},
-        "misnamed": found.is_misnamed,
-        "withdrawals_proven": found.withdrawals_proven,
-        "file_list_erased": found.is_list_erased,
-        "lacks_file_list": found.lacks_file_list,
-        "lacks_published_labels": found.lacks_published_labels,
-        "node": None if found.source is None else without_credentials(found.source.node),
-        "cut_off": found.cut_off,
-    }
 
 
 def batch_answer(found: BatchAudit, images: ImageFindings, *, is_offline: bool) -> Answer:
@@ -252,67 +203,18 @@ def _completeness(found: BatchAudit) -> str:
     )
 
 
-def _headline(found: BatchAudit) -> str:
-    """Return the one-line summary. It is the JSON `headline`, so its released wording must not change."""
-    if faults := _faults(found):
-        return faults
-    header = found.batch.provenance.header
-    what = "a batch of"
-    if len(found.batch.parts) < header.part_count:
-        what = f"part {header.part_index + 1} of {header.part_count} of a batch, with"
-    if found.folder is not None and found.missing:
-        here = found.present + found.moved
-        what = f"{here:,} from {what}" if here else f"no image is here, only other files of {what}"
-    return f"{what} {counted(found.registered, 'image')}, registered as {_claims(found)}"
-
-
 def _terminal_headline(found: BatchAudit) -> str:
     """Return the summary for people. It differs from `_headline` only if images are missing."""
     here = 0 if found.folder is None else found.present + found.moved
-    if not here or not found.missing or _faults(found):
-        return _headline(found)
+    if not here or not found.missing or found.faults:
+        return found.headline
     header = found.batch.provenance.header
     whole = "a batch"
     if len(found.batch.parts) < header.part_count:
         whole = f"part {header.part_index + 1} of {header.part_count} of a batch"
-    return f"{here:,} of the {counted(found.registered, 'image')} in {whole}, registered as {_claims(found)}"
-
-
-def _claims(found: BatchAudit) -> str:
-    return " or ".join(dict.fromkeys(part.provenance.claimed_as for part in found.batch.parts))
-
-
-def _faults(found: BatchAudit) -> str:
-    """Return the summary of a batch that has faults or is not verified. For any other, it is empty."""
-    counts = {problem: len(names) for problem, names in found.problems.items()}
-    faults = []
-    if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
-        faults.append(f"the registered model does not give {counted(count, 'image')} of this batch")
-    unchecked = counts.pop(ImageProblem.UNPROVEN, 0)
-    if found.labels is not None and found.labels.problems:
-        counts.pop(ImageProblem.RELABELLED, 0)
-        faults.append("the labels are not the registered ones")
-    if found.card is not None and found.card.problems:
-        faults.append("the card leads to data that was not checked")
-    if found.is_list_removed:
-        faults.append(LIST_REMOVED)
-    is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
-    for kind, count in counts.items():
-        what = (
-            counted(count, "image").replace("image", "file")
-            if kind is ImageProblem.FOREIGN or found.attachments is not None
-            else counted(count, "image")
-        )
-        faults.append(f"{what} {'is' if count == 1 else 'are'} {kind}")
-    if found.labels is not None and found.labels.is_missing and not found.is_subset:
-        faults.append(f"the table of labels, {METADATA_FILE}, is missing")
-    if is_unvouched:
-        faults.append("you have no trust anchor for this chain")
-    if unchecked:
-        faults.append(f"{counted(unchecked, 'image')} could not be checked")
-    if faults or found.result is not Result.VERIFIED:
-        return "; ".join(faults) or f"the batch is {found.result.value}"
-    return ""
+    return (
+        f"{here:,} of the {counted(found.registered, 'image')} in {whole}, registered as {found.claimed_as}"
+    )
 
 
 def _proven(found: BatchAudit) -> str | None:

@@ -13,23 +13,20 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.client.base.errors import ExitCode
+from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.base.display import counted
 from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.system.files.spreadsheet_cells import without_formula
 
 from .answer import first_word
-from .audit import audit_json, headline, reproduction_note, terminal_headline
+from .audit import reproduction_note, terminal_headline
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_audit import Audited
     from facechain.client.auditing.image.regeneration_result import Reproduction
     from facechain.consensus.audit.extract_provenance import Provenance
 
-UNREADABLE: Final = "unreadable"
-UNPROVEN: Final = "unproven"
-"""The label in the `result` column for an image that could be read, but whose audit ended with an error."""
 GONE: Final = "gone"
 """The result of a line which says that the earlier lines on its subject no longer count."""
 GONE_HEADLINE: Final = "this file is no longer there, or is no longer a fault"
@@ -61,39 +58,21 @@ class ResultRow:
     """The hash of the bytes that the result is about. None if no file was read, or a saved line does not have it."""
 
 
-_OF_LISTED_FILES: Final = frozenset({"changed", "added", "misplaced", "missing"})
-"""The problems that are found by comparing a file with the file list, without auditing the file."""
-
-
 def row_of(item: Audited) -> ResultRow:
     """Reduce an image's audit to its name, result and exit code."""
-    if item.audit is not None:
-        result = UNPROVEN if item.is_unproven else item.audit.result.value
-    elif item.problem is not None and item.problem in _OF_LISTED_FILES:
-        result = item.problem.result.value
-    else:
-        result = UNREADABLE if item.exit_code is ExitCode.USAGE else UNPROVEN
     return ResultRow(
         subject=printable_name(item.name),
-        result=result,
+        result=item.result,
         exit_code=int(item.exit_code),
         regenerated=None if item.audit is None else item.audit.regenerated,
         file_hash=None if item.audit is None or item.audit.image is None else item.audit.image.file_hash,
     )
 
 
-def printable_name(name: str) -> str:
-    """Escape undecodable bytes and unprintable characters, such as line breaks, in a file name."""
-    text = name.encode("utf-8", "backslashreplace").decode()
-    if text.isprintable():
-        return text
-    return "".join(letter if letter.isprintable() else f"\\x{ord(letter):02x}" for letter in text)
-
-
 def text_line(item: Audited) -> str:
     """Return one image's audit as a line of text."""
     row, note = row_of(item), reproduction_note(None if item.audit is None else item.audit.reproduction)
-    text = _headline(item) if item.audit is None else terminal_headline(item.audit)
+    text = item.headline if item.audit is None else terminal_headline(item.audit)
     return f"{first_word(row.result)}  {row.subject}{_listed_as(item)}  {text}{note}"
 
 
@@ -107,19 +86,7 @@ def json_line(item: Audited, not_checked: Sequence[str] = (), *, exact: bool | N
     `not_checked` has the files beside the image that no audit covers. The line names the first few. `exact` says
     whether the image's data set is exact, if that is known.
     """
-    row = row_of(item)
-    content: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
-    if item.audit is None:
-        content |= {"result": row.result, "headline": _headline(item)}
-    else:
-        content |= audit_json(item.audit) | {
-            "result": row.result,
-            "network_from_link": item.network_from_link,
-        }
-    if item.problem is not None:
-        content["problem"] = item.problem.value
-    if item.listed_as:
-        content["listed_as"] = list(map(printable_name, item.listed_as))
+    content = item.to_json()
     if not_checked:
         content["not_checked"] = list(not_checked[:SHOWN_MAX])
     if exact is not None:
@@ -142,7 +109,7 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
         "subject": row.subject,
         "result": row.result,
         "exit_code": row.exit_code,
-        "headline": _headline(item) + _listed_as(item),
+        "headline": item.headline + _listed_as(item),
         "regenerated": "" if row.regenerated is None else json.dumps(row.regenerated),
         "problem": item.problem or "",
     }
@@ -228,12 +195,6 @@ def summary_line(content: dict[str, Any]) -> str:
 def counts_text(results: Mapping[str, int]) -> str:
     """Format the number of images with each result, such as "2 verified, 1 not found"."""
     return ", ".join(f"{count} {result.replace('-', ' ')}" for result, count in results.items()) or "none"
-
-
-def _headline(item: Audited) -> str:
-    if item.audit is not None:
-        return headline(item.audit)
-    return "" if item.error is None else printable_name(item.error.diagnostics())
 
 
 def _csv(cells: Iterable[object], delimiter: str = ",") -> str:

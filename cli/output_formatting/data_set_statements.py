@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.auditing.data_set.results import BatchAudit, LooseAudit
 from facechain.client.auditing.image.bulk_audit import ImageProblem
+from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.client.auditing.image.regenerator import NOT_SAMPLED
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import counted, date_text
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
-from facechain.media.files.listed_paths import OWN_FILES, OWN_LIST, OWN_PROOF
+from facechain.media.files.listed_paths import OWN_FILES
 from facechain.system.files.file_names import SYSTEM_FOLDER_NAMES, is_junk_file
 
 from .answer import ONLY_A_CLAIM, Row, offline_line
 from .audit import claims_seed
-from .bulk_audit_lines import printable_name
 
 if TYPE_CHECKING:
     from facechain.client.auditing.data_set.label_comparison import LabelCheck
@@ -32,7 +32,6 @@ NO_LIST: Final = "Incomplete: the author's file list is missing, so paths and at
 LIST_ERASED: Final = (
     "The proof shows that the file list was erased, so paths and attachments were not compared."
 )
-LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
 RESTORE_THE_LIST: Final = Step("fetch the batch into a new folder. To check only the images, pass --subset")
 
 _NAMES_CHARACTERS_MAX: Final = 50
@@ -244,28 +243,6 @@ def _labels_text(labels: LabelCheck) -> str:
         "; ".join(f"{state}: {names_text(names)}" for state, names in columns.items() if names)
         or "not checked"
     )
-
-
-def files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
-    """Return the JSON fields on labels, card and further files."""
-    labels, card = found.labels, found.card
-    return {
-        "labels": None
-        if labels is None
-        else {
-            "checked": labels.checked,
-            "not_checked": labels.not_checked,
-            "not_compared": labels.not_compared,
-            "tables": labels.tables,
-            "problems": labels.problems,
-            "missing": labels.is_missing,
-        },
-        "card": None if card is None else {"problems": card.problems, "changed_terms": card.changed_terms},
-        "not_checked": found.not_checked,
-        "not_compared": found.not_compared,
-        "causes": dict(found.causes),
-        "further_data": dict(found.further_data),
-    }
 
 
 def names_text(names: Sequence[str]) -> str:

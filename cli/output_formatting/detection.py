@@ -1,18 +1,20 @@
-"""Formats the results of `facechain detect` as JSON and as text."""
+"""Formats the results of `facechain detect` as text."""
 
 from __future__ import annotations
 
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns
 from facechain.client.auditing.data_set.results import most_severe_code, severity_of
+from facechain.client.auditing.image.evidence_json import (
+    UNREADABLE,
+    printable_name,
+)
 from facechain.consensus.audit.combine_registrations import Result, author_label
-from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
-from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step, StepKind
@@ -28,59 +30,17 @@ from .answer import (
     first_word,
     remedy,
 )
-from .audit import (
-    comparison_lines,
-    is_routine,
-    reasons_json,
-    reproduction_json,
-    reproduction_line,
-    reproduction_note,
-    search_rows,
-)
-from .bulk_audit_lines import UNREADABLE, counts_text, printable_name
+from .audit import comparison_lines, is_routine, reproduction_line, reproduction_note, search_rows
+from .bulk_audit_lines import counts_text
 from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
 from .short_texts import remark_lines
 
 if TYPE_CHECKING:
     from facechain.client.detecting import Detected
-    from facechain.consensus.audit.extract_provenance import Provenance
 
 _ASK_FOR_ORIGINAL: Final = Step(
     "if this is a copy, check the original file, because a copy can lose its marks"
 )
-_OF_THE_NODE: Final = frozenset(
-    {Cause.UNVOUCHED, Cause.SEARCH_INCOMPLETE, Cause.NODE_BEHIND, Cause.SUBMISSIONS_WAITING}
-)
-
-
-def detection_json(item: Detected) -> dict[str, Any]:
-    """Return one image's detection result as the object that --json prints."""
-    content = {"picture": printable_name(item.name), "exit_code": int(item.exit_code)}
-    if item.found is None:
-        return {**content, "result": UNREADABLE, "headline": item.error, "layers": []}
-    provenance = _provenance(item)
-    return {
-        **content,
-        **item.found.as_json(),
-        **reproduction_json(item.reproduction),
-        "terms": None if provenance is None else registered_terms(provenance),
-        "cut_off": item.cut_off,
-        "cautions": reasons_json(_cautions(item)),
-    }
-
-
-def _cautions(item: Detected) -> list[Reason]:
-    """Return what the search found out about the node and its chain, and not about the image."""
-    lookup = None if item.found is None else item.found.lookup
-    return (
-        []
-        if lookup is None
-        else [reason for reason in lookup.judgement.reasons if reason.cause in _OF_THE_NODE]
-    )
-
-
-def _provenance(item: Detected) -> Provenance | None:
-    return None if item.found is None or item.found.lookup is None else item.found.lookup.provenance
 
 
 def detection_answer(item: Detected, *, is_trusted: bool = True) -> Answer:
@@ -92,7 +52,7 @@ def detection_answer(item: Detected, *, is_trusted: bool = True) -> Answer:
             headline=item.error,
             step=Step("check the path, and that the file is a complete image"),
         )
-    provenance = _provenance(item)
+    provenance = item.provenance
     tally = RegistrationTally() if provenance is None else RegistrationTally.of_image(provenance)
     search = None if verdict.lookup is None else verdict.lookup.judgement.search
     signals = [
@@ -116,7 +76,7 @@ def _step(item: Detected, *, is_trusted: bool) -> Step | None:
     if item.exit_code is ExitCode.UNREACHABLE:
         return Step("to search a registry too, specify a running node with --api", kind=StepKind.CHANGES_NODE)
     usual = _ASK_FOR_ORIGINAL if _result(item) == Finding.NOT_FOUND else USUAL_STEPS.get(_result(item))
-    return remedy(_cautions(item), is_trusted=is_trusted) or usual
+    return remedy(item.cautions, is_trusted=is_trusted) or usual
 
 
 def _notes(item: Detected, verdict: Detection) -> Iterator[str]:
@@ -139,7 +99,7 @@ def _notes(item: Detected, verdict: Detection) -> Iterator[str]:
         yield f"The part that matches is {box.width}x{box.height} pixels at ({box.left}, {box.top})."
     elif comparison is not None and (comparison.regions or comparison.outcome == "same"):
         yield from map(sentence, comparison_lines(comparison))
-    yield from (sentence(reason.text) for reason in _cautions(item) if reason.text not in verdict.headline)
+    yield from (sentence(reason.text) for reason in item.cautions if reason.text not in verdict.headline)
     yield from cut_off_lines(item.cut_off)
     yield from verdict.not_checked
 
@@ -150,7 +110,7 @@ def _is_exact_match(verdict: Detection) -> bool:
 
 def _routine_notes(item: Detected, verdict: Detection) -> Iterator[str]:
     """Yield the notes that matter little once the exact pixels are found to be registered. `--verbose` shows them."""
-    provenance = _provenance(item)
+    provenance = item.provenance
     if provenance is None or not _is_exact_match(verdict) or verdict.finding is Finding.UNVOUCHED:
         return
     if not provenance.has_covered_faces:  # a watermark could still show that such a photograph is generated
@@ -197,7 +157,7 @@ class DetectedSet:
         routine = set(_routine_notes(item, verdict))
         self._remarks.update(verdict.notes)
         self._not_checked.update(note for note in verdict.not_checked if note not in routine)
-        if (provenance := _provenance(item)) is not None:
+        if (provenance := item.provenance) is not None:
             self._registrations.add(provenance, provenance.record.pixel_hash)
             self._copies += verdict.match is not None
 
@@ -257,7 +217,7 @@ def _without_key(text: str, tally: RegistrationTally) -> str:
 
 def detection_row(item: Detected, *, as_json: bool) -> str:
     """Return one image's detection result as a single line, for output about many images."""
-    return json.dumps(detection_json(item)) if as_json else _line(item)
+    return json.dumps(item.to_json()) if as_json else _line(item)
 
 
 def _line(item: Detected) -> str:
@@ -266,7 +226,7 @@ def _line(item: Detected) -> str:
 
 def _text(item: Detected) -> str:
     text = item.error if item.found is None else item.found.headline + reproduction_note(item.reproduction)
-    text += "".join(f" {sentence(reason.text)}" for reason in _cautions(item) if reason.text not in text)
+    text += "".join(f" {sentence(reason.text)}" for reason in item.cautions if reason.text not in text)
     if item.found is not None and (unregistered := _not_registered(item.found)) is not None:
         text += f" {unregistered}"
     return printable_name(text)

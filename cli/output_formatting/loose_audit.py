@@ -1,15 +1,12 @@
-"""Formats the audit of the images of a data set that are in no batch folder, as text and as JSON."""
+"""Formats the audit of the images of a data set that are in no batch folder, as text."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from facechain.client.base.errors import ExitCode
-from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.base.display import counted
 from facechain.media.dataset.layout import FETCHED_FILES
-from facechain.media.dataset.title import title_of
 
 from .answer import (
     FROM_LINK,
@@ -18,12 +15,10 @@ from .answer import (
 )
 from .audit import batch_rows
 from .data_set_statements import (
-    LIST_REMOVED,
     completeness,
     detail_lines,
     fault_rows,
     file_detail_rows,
-    files_json,
     found_images_proven,
     missing_list_lines,
     names_text,
@@ -33,7 +28,7 @@ from .data_set_statements import (
     set_step,
 )
 from .model_rows import set_model_rows
-from .registration_rows import claims_text, privacy_cautions, registration_rows, unconfirmed_network
+from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
 
 if TYPE_CHECKING:
     from facechain.client.auditing.data_set.results import BatchShare, LooseAudit
@@ -43,48 +38,6 @@ if TYPE_CHECKING:
 _MAY_BE_WITHDRAWN: Final = (
     "The node reported no withdrawals of these images, but did not prove that there are none."
 )
-_RESULTS = {
-    ExitCode.OK: "verified",
-    ExitCode.NOT_FOUND: "not-found",
-    ExitCode.USAGE: "unreadable",
-    ExitCode.WITHDRAWN: "withdrawn",
-    ExitCode.UNVOUCHED: "unvouched",
-}
-
-
-def loose_json(found: LooseAudit) -> dict[str, Any]:
-    """Return the audit as an object, for the summary that --json prints with --out."""
-    return {
-        "path": str(found.path),
-        "result": _result(found),
-        "headline": _headline(found),
-        "proven": found.is_proven,
-        "exact": False,
-        "file_list_erased": found.is_list_erased,
-        "lacks_file_list": found.lacks_file_list,
-        "network_from_link": any(share.network_from_link for share in found.shares),
-        "images": found.images,
-        "tried": found.tried,
-        "reproduced": found.reproduced,
-        "problems": {result: list(names) for result, names in found.failures.items()},
-        **files_json(found),
-        "batches": [_share_json(share) for share in found.shares],
-        "unnamed_batches": found.unnamed_parts,
-    }
-
-
-def _share_json(share: BatchShare) -> dict[str, Any]:
-    return {
-        "id": share.batch.id.hex(),
-        "title": title_of(share.batch.provenance),
-        "authors": [key.hex() for key in share.batch.authors],
-        "terms": batch_terms(share.batch),
-        "registered": len(share.batch),
-        "present": share.present,
-        "excused": share.excused,
-        "complete": share.is_complete,
-        "network_from_link": share.network_from_link,
-    }
 
 
 def beside_batches_lines(found: LooseAudit) -> list[str]:
@@ -99,8 +52,8 @@ def loose_answer(found: LooseAudit, images: ImageFindings, *, is_offline: bool) 
     tally = found.registrations
     names = {result: files for result, files in found.failures.items() if result != "relabelled"}
     return Answer(
-        result=_result(found),
-        headline=_headline(found),
+        result=found.result,
+        headline=found.headline,
         notes=[
             *_statements(found),
             *images.notes(),
@@ -113,7 +66,7 @@ def loose_answer(found: LooseAudit, images: ImageFindings, *, is_offline: bool) 
             *registration_rows(tally),
             *unconfirmed_network(tally, is_trusted=found.network_trusted),
         ],
-        step=set_step(found, _result(found), found.failures.keys(), images.step),
+        step=set_step(found, found.result, found.failures.keys(), images.step),
         detail_rows=list(_detail_rows(found)),
         details=list(detail_lines(found, is_proven_in_part=found.is_proven)),
     )
@@ -164,36 +117,6 @@ def _detail_rows(found: LooseAudit) -> Iterator[Row]:
             share.batch, is_trusted=found.network_trusted, is_from_link=share.network_from_link
         )
         yield "share", _completeness(share)
-
-
-def _result(found: LooseAudit) -> str:
-    if found.exit_code is ExitCode.UNVOUCHED and "unproven" in found.failures:
-        return "cannot-tell"
-    if found.is_plain and len(found.failures) == 1 and found.failures.keys() <= {"cannot-tell", "disputed"}:
-        return next(iter(found.failures))
-    is_only_altered = found.failures.keys() <= {"relabelled", "altered", "unproven"}
-    return _RESULTS.get(found.exit_code, "altered" if is_only_altered else "failed")
-
-
-def _headline(found: LooseAudit) -> str:
-    """Return the one-line summary. It is also the JSON `headline`, so its released wording must not change."""
-    faults = [
-        f"{counted(len(names), 'image')} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
-        for result, names in found.failures.items()
-        if result not in {"relabelled", "unproven"}
-    ]
-    if found.labels.problems:
-        faults.append("the labels are not the registered ones")
-    if found.card.problems:
-        faults.append("the card leads to data that was not checked")
-    if found.is_list_removed:
-        faults.append(LIST_REMOVED)
-    if unchecked := found.failures.get("unproven"):
-        faults.append(f"{counted(len(unchecked), 'image')} could not be checked")
-    if faults:
-        return f"in {found.path}, {'; '.join(faults)} ({found.images:,} audited)"
-    claims = claims_text(found.registrations)
-    return f"{counted(found.images, 'image')} in {found.path}, registered{' as ' if claims else ''}{claims}"
 
 
 def _completeness(share: BatchShare) -> str:

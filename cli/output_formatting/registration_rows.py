@@ -87,11 +87,6 @@ def registration_rows(tally: RegistrationTally) -> list[Row]:
     ]
 
 
-def claims_text(tally: RegistrationTally) -> str:
-    """Return the phrase that completes "registered as" for all images of a set."""
-    return " or ".join(fact.text for fact, _ in count_facts(tally, _claim))
-
-
 def _claim(provenance: Provenance) -> Iterator[Fact]:
     concern = ALARMING if provenance.has_replaced_faces else float(provenance.is_composite)
     yield Fact("claim", provenance.claimed_as, concern)

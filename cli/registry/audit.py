@@ -35,7 +35,7 @@ from facechain.cli.common.regeneration import (
 )
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.audit import audit_answer, audit_json
+from facechain.cli.output_formatting.audit import audit_answer
 from facechain.client.auditing.data_set.subjects import (
     BatchSubject,
     DataSetSubject,
@@ -224,7 +224,7 @@ def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
         answer = replace(answer, notes=[sentence(note), *answer.notes], step=step)
         if run.as_json:
             say(f"note: {note}; {step}")
-    answer.emit(audit_json(found), as_json=run.as_json, verbose=run.verbose)
+    answer.emit(found.to_json(), as_json=run.as_json, verbose=run.verbose)
     return answer.exit_code
 
 

@@ -151,17 +151,14 @@ class AuditOutput:
 
     def _record(self, found: BatchAudit | DataSetAudit) -> None:
         """Keep what the summary needs of a set, and cancel the saved faults of its files that are gone."""
-        from facechain.cli.output_formatting.batch_audit import batch_json
-        from facechain.cli.output_formatting.loose_audit import loose_json
-
         self._codes.add(found.exit_code)
         self._is_exact = found.is_exact and self._is_exact is not False
         if isinstance(found, BatchAudit):
-            self._batches.append(batch_json(found))
+            self._batches.append(found.to_json())
             return
-        self._batches += map(batch_json, found.batches)
+        self._batches += (batch.to_json() for batch in found.batches)
         if found.loose is not None and not found.loose.is_plain:
-            self._loose.append(loose_json(found.loose))
+            self._loose.append(found.loose.to_json())
         if self.file is not None:
             self.file.settle(f"{found.path}/")
 

@@ -16,9 +16,10 @@ from typing import IO, TYPE_CHECKING, Final
 from facechain.cli.common.output import say, say_left_out, show, show_fitted
 from facechain.cli.common.progress import bars
 from facechain.cli.output_formatting.answer import Answer, result_with
-from facechain.cli.output_formatting.bulk_audit_lines import FOLDER_EXACT, printable_name
+from facechain.cli.output_formatting.bulk_audit_lines import FOLDER_EXACT
 from facechain.cli.output_formatting.image_findings import ImageFindings
 from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit, LooseAudit
+from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.consensus.base.steps import Plan, Step
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 

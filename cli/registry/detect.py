@@ -95,7 +95,6 @@ def detect(
     from facechain.cli.output_formatting.detection import (
         DetectedSet,
         detection_answer,
-        detection_json,
         detection_row,
     )
     from facechain.media.files.image_finder import is_folder_or_archive
@@ -127,7 +126,7 @@ def detect(
             lacks_extra |= item.found is not None and SIGNATURE_NOT_CHECKED in item.found.not_checked
             if is_one:
                 answer = detection_answer(item, is_trusted=is_trusted)
-                answer.emit(detection_json(item), as_json=as_json, verbose=verbose)
+                answer.emit(item.to_json(), as_json=as_json, verbose=verbose)
             elif is_list:
                 (show if as_json else show_fitted)(detection_row(item, as_json=as_json))
     if lacks_extra:

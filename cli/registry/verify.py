@@ -33,7 +33,7 @@ from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.absence_proof import absence_answer, absence_json
-from facechain.cli.output_formatting.audit import audit_answer, claim_json, judgement_json, other_image_answer
+from facechain.cli.output_formatting.audit import audit_answer, other_image_answer
 from facechain.client.auditing.image.audit import Audit
 from facechain.client.auditing.image.image_reading import open_image
 from facechain.client.auditing.trust.trust_store import trust_store
@@ -303,7 +303,7 @@ def _verify_image(
     result = verify_proof(subject, proof, network=named, headers=headers, data_dir=commands.data_dir.root)
     if isinstance(result, Audit):
         (claim,) = result.claims
-        content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
+        content = {**result.judgement_json(), "network_trusted": result.network_trusted, **claim.to_json()}
         answer, verdict = audit_answer(result, is_offline=True), claim.verdict
     else:
         content = {**absence_json(result), "network_trusted": named is not None}

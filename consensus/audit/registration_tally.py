@@ -52,6 +52,15 @@ class RegistrationTally:
     def __repr__(self) -> str:
         return f"RegistrationTally(images={self.images}, parts={len(self._parts)})"
 
+    @property
+    def claimed_as(self) -> str:
+        """The phrase that completes "registered as" for all the images, with the claim nearest to a photograph first."""
+        provenances = sorted(
+            (part.provenance for part in self.parts),
+            key=lambda provenance: (not provenance.has_replaced_faces, not provenance.is_composite),
+        )
+        return " or ".join(dict.fromkeys(provenance.claimed_as for provenance in provenances))
+
     @classmethod
     def of_image(cls, provenance: Provenance) -> RegistrationTally:
         """Count a single image."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from facechain.media.marks.facts.reader import read_facts
 from facechain.media.pixels.pixel_hashing import ImageRejected
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
+NO_FILE: Final = "No file was examined, only pixels, so Content Credentials and metadata were not checked."
+
 
 class _InThread(Protocol):
     def __call__(self, work: Callable[[], _T], /) -> Awaitable[_T]: ...
@@ -32,6 +35,7 @@ async def detect_image(
     *,
     trust: TrustLists,
     trustmarks: TrustMarkReader | None = None,
+    is_file: bool = True,
 ) -> tuple[Detection, AuditedImage | ImageRejected]:
     """Check whether the image file `data` is marked or registered as AI-generated.
 
@@ -44,6 +48,7 @@ async def detect_image(
         trust: the lists against which the signer of a C2PA manifest is checked.
         trustmarks: the reader of Adobe's TrustMark watermarks that `look_up` uses, if any. It is needed here
             only to report which watermarks were not checked.
+        is_file: False if `data` was made from bare pixels, so that its lack of metadata means nothing.
 
     Raises:
         ImageRejected: the file cannot be decoded, and its metadata alone gives no verdict.
@@ -55,7 +60,8 @@ async def detect_image(
         if (detection := verdict_by_metadata(file, error)) is None:
             raise
         return detection, error
+    image = replace(image, is_file=is_file)
     lookup = await look_up(image)
     reads_trustmarks = trustmarks is not None and trustmarks.is_loaded
     omitted = omitted_watermarks(image, lookup.watermark, reads_trustmarks=reads_trustmarks)
-    return make_verdict(file, lookup, not_checked=omitted), image
+    return make_verdict(file, lookup, not_checked=omitted if is_file else (NO_FILE, *omitted)), image

@@ -46,6 +46,8 @@ class AuditedImage:
     """
     is_bare_png: bool = False
     """Whether the file is a PNG with nothing but pixels, as `fetch` writes one. Only the audit of a data set checks it."""
+    is_file: bool = True
+    """False if a program passed only pixels. No file was examined then, and `file_hash` says nothing."""
 
     @property
     def digest(self) -> bytes:
@@ -57,7 +59,7 @@ class AuditedImage:
         """The image's pixel hash and file hash, in the form needed to verify a proof that it was registered."""
         from facechain.consensus.audit.evidence_verification import Subject
 
-        return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
+        return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash if self.is_file else None)
 
     def readings(self) -> tuple[QueryHash, ...]:
         """Return the perceptual hashes with which to search for this image.

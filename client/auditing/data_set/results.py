@@ -4,14 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.base.errors import ExitCode
+from facechain.client.base.node_url import without_credentials
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.short_repr import short_repr
+from facechain.media.dataset.layout import METADATA_FILE
+from facechain.media.dataset.title import title_of
+from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF
+from facechain.media.marks.generator_model import common_model, name_for_programs
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,6 +32,14 @@ if TYPE_CHECKING:
     from .label_comparison import LabelCheck
 
 
+LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
+_RESULTS: Final = {
+    ExitCode.OK: "verified",
+    ExitCode.NOT_FOUND: "not-found",
+    ExitCode.USAGE: "unreadable",
+    ExitCode.WITHDRAWN: "withdrawn",
+    ExitCode.UNVOUCHED: "unvouched",
+}
 _SEVERITY: Final = {
     ExitCode.OK: 0,
     ExitCode.NOT_FOUND: 1,
@@ -243,6 +258,100 @@ class BatchAudit:
             or (self.card is not None and self.card.problems)
         )
 
+    @property
+    def claimed_as(self) -> str:
+        """What the author registered the images as, such as "AI-generated"."""
+        return " or ".join(dict.fromkeys(part.provenance.claimed_as for part in self.batch.parts))
+
+    @property
+    def faults(self) -> str:
+        """The summary of a batch that has faults or is not verified. For any other, it is empty."""
+        counts = {problem: len(names) for problem, names in self.problems.items()}
+        faults = []
+        if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
+            faults.append(f"the registered model does not give {counted(count, 'image')} of this batch")
+        unchecked = counts.pop(ImageProblem.UNPROVEN, 0)
+        if self.labels is not None and self.labels.problems:
+            counts.pop(ImageProblem.RELABELLED, 0)
+            faults.append("the labels are not the registered ones")
+        if self.card is not None and self.card.problems:
+            faults.append("the card leads to data that was not checked")
+        if self.is_list_removed:
+            faults.append(LIST_REMOVED)
+        is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or self.batch.result is Result.UNVOUCHED
+        for kind, count in counts.items():
+            what = (
+                counted(count, "image").replace("image", "file")
+                if kind is ImageProblem.FOREIGN or self.attachments is not None
+                else counted(count, "image")
+            )
+            faults.append(f"{what} {'is' if count == 1 else 'are'} {kind}")
+        if self.labels is not None and self.labels.is_missing and not self.is_subset:
+            faults.append(f"the table of labels, {METADATA_FILE}, is missing")
+        if is_unvouched:
+            faults.append("you have no trust anchor for this chain")
+        if unchecked:
+            faults.append(f"{counted(unchecked, 'image')} could not be checked")
+        if faults or self.result is not Result.VERIFIED:
+            return "; ".join(faults) or f"the batch is {self.result.value}"
+        return ""
+
+    @property
+    def headline(self) -> str:
+        """The one-line summary, as in the JSON."""
+        if faults := self.faults:
+            return faults
+        header = self.batch.provenance.header
+        what = "a batch of"
+        if len(self.batch.parts) < header.part_count:
+            what = f"part {header.part_index + 1} of {header.part_count} of a batch, with"
+        if self.folder is not None and self.missing:
+            here = self.present + self.moved
+            what = f"{here:,} from {what}" if here else f"no image is here, only other files of {what}"
+        return f"{what} {counted(self.registered, 'image')}, registered as {self.claimed_as}"
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry for this batch in the summary that `facechain audit --json --out` prints."""
+        model = common_model(self.batch)
+        return {
+            "id": self.batch.id.hex(),
+            "result": self.result.value,
+            "headline": self.headline,
+            "proven": self.is_proven,
+            "contents_proven": self.are_contents_proven,
+            "exact": self.is_exact,
+            "why_not_exact": self.why_not_exact,
+            "complete": None if self.folder is None else self.is_complete,
+            "path": None if self.folder is None else str(self.folder),
+            "title": title_of(self.batch.provenance),
+            "newer_version": self.newer_version and self.newer_version.to_json(),
+            "network_from_link": self.network_from_link,
+            "authors": [key.hex() for key in self.batch.authors],
+            "model": None if model is None else name_for_programs(model),
+            "terms": batch_terms(self.batch),
+            "registered": self.registered,
+            "present": None if self.folder is None else self.present,
+            "moved": self.moved,
+            "not_at_signed_paths": self.not_at_signed_paths,
+            "attachments": self.attachments,
+            "shards": self.shards,
+            "unregistered_in_shards": self.unregistered_in_shards,
+            "not_looked_into": self.not_looked_into,
+            "excused": self.excused,
+            "tried": self.tried,
+            "reproduced": self.reproduced,
+            "problems": {problem.value: list(names) for problem, names in self.problems.items()},
+            **_files_json(self),
+            "left_out": {"charts": self.charts, "hidden": self.hidden},
+            "misnamed": self.is_misnamed,
+            "withdrawals_proven": self.withdrawals_proven,
+            "file_list_erased": self.is_list_erased,
+            "lacks_file_list": self.lacks_file_list,
+            "lacks_published_labels": self.lacks_published_labels,
+            "node": None if self.source is None else without_credentials(self.source.node),
+            "cut_off": self.cut_off,
+        }
+
 
 @short_repr("batch", "present", "excused")
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -269,6 +378,19 @@ class BatchShare:
             self.present == len(self.batch)
             and len(self.batch.parts) == self.batch.provenance.header.part_count
         )
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "id": self.batch.id.hex(),
+            "title": title_of(self.batch.provenance),
+            "authors": [key.hex() for key in self.batch.authors],
+            "terms": batch_terms(self.batch),
+            "registered": len(self.batch),
+            "present": self.present,
+            "excused": self.excused,
+            "complete": self.is_complete,
+            "network_from_link": self.network_from_link,
+        }
 
 
 @short_repr("exit_code", "is_proven", "images", "proven", "shares", "path")
@@ -331,6 +453,57 @@ class LooseAudit:
         """Whether there is at least one image, and each is proven to be synthetic and has its registered labels."""
         return self.exit_code is ExitCode.OK and 0 < self.proven == self.images
 
+    @property
+    def result(self) -> str:
+        """The result as a word, such as `verified`."""
+        if self.exit_code is ExitCode.UNVOUCHED and "unproven" in self.failures:
+            return "cannot-tell"
+        if self.is_plain and len(self.failures) == 1 and self.failures.keys() <= {"cannot-tell", "disputed"}:
+            return next(iter(self.failures))
+        is_only_altered = self.failures.keys() <= {"relabelled", "altered", "unproven"}
+        return _RESULTS.get(self.exit_code, "altered" if is_only_altered else "failed")
+
+    @property
+    def headline(self) -> str:
+        """The one-line summary, as in the JSON."""
+        faults = [
+            f"{counted(len(names), 'image')} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
+            for result, names in self.failures.items()
+            if result not in {"relabelled", "unproven"}
+        ]
+        if self.labels.problems:
+            faults.append("the labels are not the registered ones")
+        if self.card.problems:
+            faults.append("the card leads to data that was not checked")
+        if self.is_list_removed:
+            faults.append(LIST_REMOVED)
+        if unchecked := self.failures.get("unproven"):
+            faults.append(f"{counted(len(unchecked), 'image')} could not be checked")
+        if faults:
+            return f"in {self.path}, {'; '.join(faults)} ({self.images:,} audited)"
+        claims = self.registrations.claimed_as
+        return f"{counted(self.images, 'image')} in {self.path}, registered{' as ' if claims else ''}{claims}"
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry for these images in the summary that `facechain audit --json --out` prints."""
+        return {
+            "path": str(self.path),
+            "result": self.result,
+            "headline": self.headline,
+            "proven": self.is_proven,
+            "exact": False,
+            "file_list_erased": self.is_list_erased,
+            "lacks_file_list": self.lacks_file_list,
+            "network_from_link": any(share.network_from_link for share in self.shares),
+            "images": self.images,
+            "tried": self.tried,
+            "reproduced": self.reproduced,
+            "problems": {result: list(names) for result, names in self.failures.items()},
+            **_files_json(self),
+            "batches": [share.to_json() for share in self.shares],
+            "unnamed_batches": self.unnamed_parts,
+        }
+
 
 @short_repr("exit_code", "is_proven", "batches", "loose")
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -374,3 +547,34 @@ class DataSetAudit:
             *inside,
             *(() if self.loose is None else (self.path / name for name in self.loose.not_checked)),
         )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return this data set's fields of the summary that `facechain audit --json --out` prints."""
+        content: dict[str, Any] = {"exit_code": int(self.exit_code), "exact": self.is_exact}
+        if self.batches:
+            content["batches"] = [batch.to_json() for batch in self.batches]
+        if self.loose is not None and not self.loose.is_plain:
+            content["data_sets"] = [self.loose.to_json()]
+        return content
+
+
+def _files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
+    """Return the JSON fields on labels, card and further files."""
+    labels, card = found.labels, found.card
+    return {
+        "labels": None
+        if labels is None
+        else {
+            "checked": labels.checked,
+            "not_checked": labels.not_checked,
+            "not_compared": labels.not_compared,
+            "tables": labels.tables,
+            "problems": labels.problems,
+            "missing": labels.is_missing,
+        },
+        "card": None if card is None else {"problems": card.problems, "changed_terms": card.changed_terms},
+        "not_checked": found.not_checked,
+        "not_compared": found.not_compared,
+        "causes": dict(found.causes),
+        "further_data": dict(found.further_data),
+    }

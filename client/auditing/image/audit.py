@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import reasons_of
 from facechain.consensus.base.short_repr import short_repr
 
+from .evidence_json import checks_json, provenance_json, reasons_json, reproduction_json
 from .registration_evidence import (
     CLAIMS_MAX,
     JudgedClaims,
@@ -51,6 +52,15 @@ __all__ = [
 ]
 
 
+HEADLINES: Final = {
+    Result.VERIFIED: "claimed synthetic: registered, verified",
+    Result.ALTERED: "altered copy of a registered image",
+    Result.NOT_FOUND: "not registered on this network",
+    Result.FAILED: "the evidence is not valid",
+}
+"""The default one-line summary for each result of an audit, used when the audit has no more detailed one."""
+
+
 @short_repr("judged", "proof")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditedRegistration:
@@ -72,6 +82,19 @@ class AuditedRegistration:
     def of(cls, claim: JudgedClaim, proof: bytes) -> AuditedRegistration:
         """Pair the result for a registration with its proof file."""
         return cls(proof=proof, verdict=claim.verdict, provenance=claim.provenance, judged=claim)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the JSON for one registration of the audited image, with the outcome of each check."""
+        judged = self.judged
+        return {
+            "judged": None if judged is None else judged.result.value,
+            "vouched_by": None if judged is None or judged.voucher is None else judged.voucher.value,
+            "as_of_ms": None if judged is None else judged.as_of_ms,
+            "verified": self.verdict.is_verified,
+            "recoded": self.verdict.is_recoded,
+            **checks_json(self.verdict),
+            "story": None if self.provenance is None else provenance_json(self.provenance),
+        }
 
 
 @short_repr("result", "digest", "claims", "regenerated", "network_trusted")
@@ -125,6 +148,11 @@ class Audit:
         return None if claim is None else claim.provenance
 
     @property
+    def is_file_examined(self) -> bool:
+        """Whether a file was examined. That is not so for a hash, or for the pixels of a Pillow image."""
+        return self.image is not None and self.image.is_file
+
+    @property
     def is_copy(self) -> bool:
         """Whether the `claims` refer to a registered image that this one matches, and not to this image itself."""
         return self.lookup is not None and self.lookup.match is not None
@@ -146,6 +174,62 @@ class Audit:
         if (provenance := self.provenance) is None:
             return None
         return erased_by(provenance, (claim.provenance for claim in self.claims))
+
+    @property
+    def headline(self) -> str:
+        """Return the one-line summary of an self, in the wording that JSON and CSV output use."""
+        if self.judgement is None:
+            return HEADLINES[self.result]
+        return self.judgement.headline + ("" if self.erased_by is None else "; the file was erased")
+
+    def judgement_json(self) -> dict[str, Any]:
+        """Return the JSON fields with an audit's result, severity, headline and reasons."""
+        judgement = self.judgement
+        return {
+            "result": self.result.value,
+            "severity": None if judgement is None else judgement.severity.label,
+            "headline": self.headline,
+            "reasons": reasons_json(() if judgement is None else judgement.reasons),
+        }
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the object that `facechain audit --json` prints."""
+        image, match = self.image, self._match_json()
+        search = None if self.judgement is None else self.judgement.search
+        return {
+            **self.judgement_json(),
+            "hash": self.digest.hex(),
+            "cut_off": self.cut_off,
+            "image": None
+            if image is None
+            else {
+                "path": image.path,
+                "file_hash": image.file_hash.hex() if image.is_file else None,
+                "pixel_hash": None if image.pixel_hash is None else image.pixel_hash.hex(),
+                "look": image.phash.hex(),
+            },
+            "network_trusted": self.network_trusted,
+            "searched": None if search is None else search.facts(),
+            "confirmed": None if match is None else match["confirmed"],
+            "match": match,
+            "erased": self.erased_by is not None,
+            "erased_by": None if self.erased_by is None else self.erased_by.hex(),
+            "claims": [claim.to_json() for claim in self.claims],
+            **reproduction_json(self.reproduction),
+        }
+
+    def _match_json(self) -> dict[str, Any] | None:
+        from facechain.media.pixels.perceptual_hashing import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+
+        match = None if self.lookup is None else self.lookup.match_json()
+        if match is None:
+            return None
+        return {
+            **match,
+            "recomputed_from_pixels": match["comparison"] is not None,
+            "false_match_rate_bound": MATCH_FALSE_RATE_BOUND,
+            "pairs_measured": MATCH_PAIRS_MEASURED,
+        }
 
 
 async def audit_hash(

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, ExitCode
@@ -21,6 +21,7 @@ from facechain.consensus.base.short_repr import short_repr
 
 from .audit import Unproven, audit_hash, audit_image
 from .bulk_inputs import ImageFile
+from .evidence_json import UNREADABLE, printable_name
 from .image_reading import AuditedImage, read_image, read_small
 from .registration_evidence import PrefetchedVerifier
 
@@ -47,6 +48,14 @@ LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
 
 PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]"
 """One image or hash of a bulk audit: its display name, what was read, and any proofs fetched in advance."""
+
+
+UNPROVEN: Final = "unproven"
+"""The label in the `result` column for an image that could be read, but whose audit ended with an error."""
+
+
+_OF_LISTED_FILES: Final = frozenset({"changed", "added", "misplaced", "missing"})
+"""The problems that are found by comparing a file with the file list, without auditing the file."""
 
 
 class ImageProblem(StrEnum):
@@ -119,6 +128,38 @@ class Audited:
         if self.audit is not None:
             return ExitCode.UNVOUCHED if self.is_unproven else self.audit.result.exit_code
         return ExitCode.FAILED if self.error is None else self.error.exit_code
+
+    @property
+    def result(self) -> str:
+        """The word for this input in a list of results: that of its audit, or else `unreadable` or `unproven`."""
+        if self.audit is not None:
+            return UNPROVEN if self.is_unproven else self.audit.result.value
+        if self.problem is not None and self.problem in _OF_LISTED_FILES:
+            return self.problem.result.value
+        return UNREADABLE if self.exit_code is ExitCode.USAGE else UNPROVEN
+
+    @property
+    def headline(self) -> str:
+        """The one-line summary of the audit or of the error."""
+        if self.audit is not None:
+            return self.audit.headline
+        return "" if self.error is None else printable_name(self.error.diagnostics())
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the object that `facechain audit --json` prints on a line for each of several images."""
+        content: dict[str, Any] = {"subject": printable_name(self.name), "exit_code": int(self.exit_code)}
+        if self.audit is None:
+            content |= {"result": self.result, "headline": self.headline}
+        else:
+            content |= self.audit.to_json() | {
+                "result": self.result,
+                "network_from_link": self.network_from_link,
+            }
+        if self.problem is not None:
+            content["problem"] = self.problem.value
+        if self.listed_as:
+            content["listed_as"] = list(map(printable_name, self.listed_as))
+        return content
 
 
 async def audit_each(

@@ -13,13 +13,14 @@ Four rules keep the answer sound:
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 
@@ -100,13 +101,19 @@ class RegenerationPolicy:
     """Opens a model other than `portraits`, given the verified seed. It is used only if `regenerate` is True."""
 
 
+@cache
+def _threads(_process: int) -> ThreadPoolExecutor:
+    """Return one thread for each core, however many audits run. A forked process needs threads of its own."""
+    return ThreadPoolExecutor(usable_cores(), thread_name_prefix="regenerate")
+
+
 class Regenerator:
     """Generates the images of one audit again, on all cores. Use it in a `with` block. Offline, `client` is None."""
 
     def __init__(self, client: NodeApi | None, policy: RegenerationPolicy) -> None:
         self._client = client
         self._policy = policy
-        self._pool = ThreadPoolExecutor(usable_cores(), thread_name_prefix="regenerate")
+        self._computing: set[asyncio.Future[Any]] = set()
         self._parts: dict[bytes, OpenedPart] = {}
         self._group: _PortraitGroup | None = None
         self._opening = asyncio.Lock()
@@ -117,11 +124,15 @@ class Regenerator:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._pool.shutdown(wait=False, cancel_futures=True)
+        for future in self._computing:
+            future.cancel()
 
-    async def _compute(self, work: Callable[[], ResultT]) -> ResultT:
-        """Run a blocking function in one of the threads, of which each core has one."""
-        return await asyncio.get_running_loop().run_in_executor(self._pool, work)
+    def _compute(self, work: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
+        """Queue a blocking function for the threads that all audits share."""
+        future = asyncio.get_running_loop().run_in_executor(_threads(os.getpid()), work)
+        self._computing.add(future)
+        future.add_done_callback(self._computing.discard)
+        return future
 
     async def check_audit(self, audit: Audit, read: ReadFile = None) -> Audit:
         """Return an audit with the result of generating its image again."""
@@ -224,7 +235,7 @@ class Regenerator:
         if not isinstance(part, PortraitRecipe):
             return await self._compare_with_tolerance(part, record, image, read)
         if self._group is None or (place := self._group.join(part, record, image)) is None:
-            self._group, place = _PortraitGroup(self._pool, part, record, image), 0
+            self._group, place = _PortraitGroup(self._compute, part, record, image), 0
         return (await asyncio.shield(self._group.results))[place]
 
     async def _compare_with_tolerance(
@@ -385,13 +396,17 @@ class _PortraitGroup:
     """Portraits that one thread generates together. Others can join while the group waits for a free thread."""
 
     def __init__(
-        self, pool: Executor, recipe: PortraitRecipe, record: Record, image: AuditedImage | None
+        self,
+        compute: Callable[[Callable[[], list[Reproduction]]], asyncio.Future[list[Reproduction]]],
+        recipe: PortraitRecipe,
+        record: Record,
+        image: AuditedImage | None,
     ) -> None:
         self._recipe = recipe
         self._members = [(record, image)]
         self._lock = Lock()
         self._has_started = False
-        self.results = asyncio.get_running_loop().run_in_executor(pool, self._compare)
+        self.results = compute(self._compare)
 
     def join(self, recipe: PortraitRecipe, record: Record, image: AuditedImage | None) -> int | None:
         """Add an image and return its place in `results`, or return None if it needs another group."""

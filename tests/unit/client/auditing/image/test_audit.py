@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.errors import ExitCode, NotFoundError, UsageError
-from facechain.cli.output_formatting.audit import audit_answer, audit_json
+from facechain.cli.output_formatting.audit import audit_answer
 from facechain.cli.terminal_text import next_lines
 from facechain.client.auditing.image.audit import (
     Audit,
@@ -199,7 +199,7 @@ def put_objects(node: ApiThread) -> None:
 def test_false_evidence_fails_and_names_the_layer(node: ApiThread, client: type[NodeApi]) -> None:
     found = by_hash(node, PICTURES[0].pixel_hash, client)
     assert (found.result, found.result.exit_code) == (Result.FAILED, ExitCode.FAILED)
-    (claim,) = audit_json(found)["claims"]
+    (claim,) = found.to_json()["claims"]
     assert claim["failed_layer"] == ("pixels" if client is OtherEvidence else "batch root")
     assert claim["story"] is None
     assert shown_lines(found)[0].startswith(
@@ -229,7 +229,7 @@ def test_what_is_no_evidence_is_refused(node: ApiThread) -> None:
 def test_not_found_says_where_and_who_was_asked(node: ApiThread, tmp_path: Path) -> None:
     found = by_image(node, image(tmp_path / "x.png", make_picture(50).data))
     assert found.result is Result.NOT_FOUND
-    answer = audit_json(found)
+    answer = found.to_json()
     tip = node.node.chain.tree.tip
     assert answer["searched"] == {
         "network": {"name": node.genesis.name, "id": node.genesis.network_id.hex()},
@@ -279,13 +279,13 @@ def test_a_node_that_may_have_missed_something_settles_nothing(
     assert registered.result is Result.VERIFIED
     for found in (stranger, copy):
         assert found.result.exit_code == ExitCode.UNVOUCHED
-        assert reason in audit_json(found)["headline"]
+        assert reason in found.to_json()["headline"]
 
 
 def test_a_node_of_another_network_settles_nothing(node: ApiThread) -> None:
     found = ask(node, lambda opened: audit_hash(opened, b"x" * 32, trusted=b"y" * 32))
     assert found.result is Result.CANNOT_TELL
-    assert "on another network" in audit_json(found)["headline"]
+    assert "on another network" in found.to_json()["headline"]
 
 
 def test_a_likeness_is_computed_again_from_the_registered_pixels(node: ApiThread, tmp_path: Path) -> None:
@@ -319,7 +319,7 @@ def test_audit_lists_all_stages(node: ApiThread) -> None:
     put(node, Attestation(batch=batch.batch, record=2, pixel_hash=picture.pixel_hash, note=""))
     put(node, Retract(target=batch.batch, record=2, reason="wrong file"))
     found = by_hash(node, picture.pixel_hash)
-    content = audit_json(found)["claims"][0]["story"]
+    content = found.to_json()["claims"][0]["story"]
     assert (content["attested_by"], content["attested_by_own_author"]) == ([], True)
     assert content["record_retractions"] == [{"author": SUBMITTER.public.hex(), "reason": "wrong file"}]
     assert [stage["stage_type"] for stage in content["stages"]] == ["training", "dataset", "privacy"]
@@ -333,7 +333,7 @@ def test_audit_lists_all_stages(node: ApiThread) -> None:
         assert text in page
     put(node, Attestation(batch=batch.batch, record=2, pixel_hash=picture.pixel_hash, note=""), ADMIN)
     found = by_hash(node, picture.pixel_hash)
-    content = audit_json(found)["claims"][0]["story"]
+    content = found.to_json()["claims"][0]["story"]
     assert (content["attested_by"], content["attested_by_own_author"]) == ([ADMIN.public.hex()], True)
     page = "\n".join(shown_lines(found))
     assert f"attested by {ADMIN.public.hex()}, its own author, which proves nothing" in " ".join(page.split())
@@ -367,7 +367,7 @@ def test_a_withdrawn_model_and_the_words_of_others_are_told(node: ApiThread) -> 
     put(node, Retract(target=found.model.id, record=None, reason="knows its training data"))
     audit = by_hash(node, PICTURES[0].pixel_hash)
     reason = {"author": SUBMITTER.public.hex(), "reason": "knows its training data"}
-    content = audit_json(audit)["claims"][0]["story"]
+    content = audit.to_json()["claims"][0]["story"]
     assert content["model"]["retractions"] == [reason]
     assert [stage["retractions"] for stage in content["stages"]] == [[reason], [], [], []]
     lines = shown_lines(audit)

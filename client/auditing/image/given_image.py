@@ -1,0 +1,97 @@
+"""Turns an image that a program passes to `audit` or `detect` into the bytes of a file."""
+
+from __future__ import annotations
+
+import io
+import os
+from dataclasses import dataclass
+from inspect import iscoroutinefunction
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias
+
+from facechain.client.base.errors import UsageError
+from facechain.client.base.file_errors import reading_input
+from facechain.system.files.bounded_read import MAX_FILE_BYTES, PIECE_BYTES
+
+from .image_reading import read_image_file
+
+if TYPE_CHECKING:
+    from PIL.Image import Image as PillowImage
+
+ImageInput: TypeAlias = "Path | bytes | BinaryIO | PillowImage"
+"""One image: its path, the bytes of its file, that file opened for binary reading, or a Pillow image."""
+
+_PNG_MODES: Final = frozenset({"1", "L", "LA", "P", "RGB", "RGBA", "I;16", "I;16B"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GivenImage:
+    """The bytes of an image, and its name for messages."""
+
+    data: bytes
+    name: str = "image"
+    is_file: bool = True
+    """False if the caller had only pixels. `data` is then a PNG file with nothing but those."""
+
+
+def read_given(image: object) -> GivenImage:
+    """Read an `ImageInput`. Raise UsageError if it has another type, or cannot be read."""
+    from PIL.Image import Image as PillowImage
+
+    if isinstance(image, bytes | bytearray | memoryview):
+        return GivenImage(data=bytes(image))
+    if isinstance(image, PillowImage):
+        return GivenImage(data=_upright_png(image), is_file=False)
+    with reading_input():
+        if isinstance(image, os.PathLike):
+            return GivenImage(data=read_image_file(Path(image)), name=os.fspath(image))
+        if hasattr(image, "read"):
+            return GivenImage(data=_read_open_file(image))  # type: ignore[arg-type]
+    raise UsageError(
+        f"an image cannot be given as {type(image).__name__}",
+        advice="pass a pathlib.Path, the bytes of a file, a file opened with 'rb', or a Pillow image",
+    )
+
+
+def _read_open_file(file: BinaryIO) -> bytes:
+    """Read a whole file, even if the caller has read from it before, and leave its position as it was."""
+    if getattr(file, "closed", False) or not isinstance(_read_nothing(file), bytes):
+        raise UsageError(
+            f"this {type(file).__name__} is not a file that is open for blocking, binary reading",
+            advice="open the file with 'rb', or pass its bytes",
+        )
+    if not (hasattr(file, "seekable") and file.seekable()):
+        return _read_to_limit(file)
+    position = file.tell()
+    file.seek(0)
+    try:
+        return _read_to_limit(file)
+    finally:
+        file.seek(position)
+
+
+def _read_to_limit(file: BinaryIO) -> bytes:
+    """Read a file that may have no size to ask for. A result beyond the limit shows that it is too large."""
+    data = bytearray()
+    while len(data) <= MAX_FILE_BYTES and (piece := file.read(PIECE_BYTES)):
+        data += piece
+    return bytes(data)
+
+
+def _read_nothing(file: BinaryIO) -> object:
+    """Return what reading no bytes gives, which shows whether a file is binary, text or asynchronous."""
+    return None if iscoroutinefunction(file.read) else file.read(0)
+
+
+def _upright_png(image: PillowImage) -> bytes:
+    from PIL import ImageOps
+
+    file = io.BytesIO()
+    try:
+        upright = ImageOps.exif_transpose(image)
+        if upright.mode not in _PNG_MODES:
+            upright = upright.convert("RGBA" if upright.has_transparency_data else "RGB")
+        upright.save(file, "PNG", compress_level=1, icc_profile=None)
+    except (OSError, ValueError, SystemError) as error:
+        raise UsageError(f"the Pillow image cannot be read: {error}") from error
+    return file.getvalue()
