@@ -17,11 +17,10 @@ from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
 from facechain.client.auditing.image.audit import Audit, audit_hash, audit_image, with_cut_off
 from facechain.client.auditing.image.bulk_audit import audit_each
 from facechain.client.auditing.image.bulk_inputs import each_input, read_target
+from facechain.client.auditing.image.given_image import ImageInput, read_given
 from facechain.client.auditing.image.image_reading import (
     AuditedImage,
-    open_image,
     read_image,
-    read_image_file,
 )
 from facechain.client.auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
 from facechain.client.auditing.trust.trust_store import TrustStore, read_network
@@ -37,6 +36,7 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.shared_images import LossGuard
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.wait_argument import FINAL, WaitFor, confirmations_of
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.system.files.temporary import temporary_folder
@@ -153,15 +153,18 @@ class AsyncNodeClient:
         """Return the node's network, tip and synchronisation state."""
         return await self.api.status()
 
-    async def look_up(self, image: Image) -> tuple[Registration, ...]:
+    async def look_up(self, image: Image | ImageInput) -> tuple[Registration, ...]:
         """Return an image's registrations as the node reports them, oldest first. Use `audit` to verify them."""
         if isinstance(image, str):
             return await self.api.registrations(read_digest(image))
         found = await in_thread(_read, image)
         return await self.api.registrations(found.pixel_hash or found.file_hash)
 
-    async def audit(self, image: Image, *, regenerate: bool | None = None) -> Audit:
+    async def audit(self, image: Image | ImageInput, *, regenerate: bool | None = None) -> Audit:
         """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted.
+
+        `image` is a path, the bytes of a file, an open binary file, a Pillow image, or a hash in a string. A Pillow
+        image is judged by its upright pixels alone, and the result's `is_file_examined` is then False.
 
         A public image from the built-in `portraits` generator is also regenerated, and the audit fails if the
         result differs. Pass `regenerate=True` to raise a `ClientError` if regeneration is not possible, or
@@ -275,7 +278,7 @@ class AsyncNodeClient:
 
     async def detect(
         self,
-        image: Path | bytes,
+        image: ImageInput,
         *,
         roots: bytes = b"",
         tsa_roots: bytes = b"",
@@ -288,7 +291,7 @@ class AsyncNodeClient:
         By default, only hashes are sent to the node.
 
         Args:
-            image: a file, or its bytes.
+            image: a path, the bytes of a file, an open binary file, or a Pillow image; see `audit`.
             roots: PEM certificates of the authorities whose C2PA signers you trust.
             tsa_roots: PEM certificates of authorities that you trust for timestamps only.
             trustmarks: a reader for Adobe's TrustMark watermark. Without one, that watermark is not checked.
@@ -297,11 +300,8 @@ class AsyncNodeClient:
             regenerate: whether to regenerate a registered portrait; see `audit_batch`.
         """
         detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
-        if isinstance(image, bytes):
-            return await detector.detect(image, "image")
-        with reading_input():
-            data = await in_thread(read_image_file, image)
-        return await detector.detect(data, str(image))
+        given = await in_thread(read_given, image)
+        return await detector.detect(given.data, given.name, is_file=given.is_file)
 
     def detect_many(
         self,
@@ -500,7 +500,7 @@ class AsyncNodeClient:
         images: Images,
         *,
         key: LedgerKey,
-        wait: int = 0,
+        wait: WaitFor = 0,
         timeout_seconds: float = WAIT_SECONDS,
         private: bool = False,
         encrypt: bool = False,
@@ -525,8 +525,8 @@ class AsyncNodeClient:
             images: the images to register. For a folder from `facechain produce`, the model and data are
                 registered too.
             key: the signing key, which needs the submitter or producer role. See `read_key`.
-            wait: the number of confirmations to wait for.
-            timeout_seconds: how long to wait for the node and for the confirmations.
+            wait: the number of confirmations to wait for, or `"final"` to wait until a checkpoint covers the batch.
+            timeout_seconds: how long to wait for the node and the confirmations, and then again for finality.
             private: publish only exact hashes, so only identical images can be found. The files, the seed and
                 the perceptual hashes stay with you.
             encrypt: like `private`, but upload the images encrypted, for viewers that you choose.
@@ -548,6 +548,7 @@ class AsyncNodeClient:
             on_progress: called with the step's name, the number of items done and the total. While images are
                 being read, it is called from another thread.
         """
+        confirmations = confirmations_of(wait, timeout_seconds)
         request = SubmitRequest(
             images=images,
             private=private,
@@ -565,9 +566,11 @@ class AsyncNodeClient:
             network=self._trusted,
             data_dir=self._kept_files(),
             author=key.public,
-            wait=wait,
+            wait=confirmations,
         )
-        return await self._submitter(key, timeout_seconds, on_progress).send(request)
+        receipt = await self._submitter(key, timeout_seconds, on_progress).send(request)
+        await self._wait_if_final(wait, (part.id for part in receipt.parts), timeout_seconds)
+        return receipt
 
     async def dry_run(
         self,
@@ -619,7 +622,7 @@ class AsyncNodeClient:
         return await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
 
     async def resume(
-        self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+        self, *, key: LedgerKey, wait: WaitFor = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> list[ResumedBatch]:
         """Continue the interrupted submissions that `key` signed, and return a receipt or an error for each batch.
 
@@ -627,8 +630,13 @@ class AsyncNodeClient:
         """
         from facechain.client.submitting.resending import resume_batches
 
-        batches = resume_batches(self._submitter(key, timeout_seconds), wait=wait, author=key.public)
-        return [batch async for batch in batches]
+        confirmations = confirmations_of(wait, timeout_seconds)
+        batches = resume_batches(self._submitter(key, timeout_seconds), wait=confirmations, author=key.public)
+        resumed = [batch async for batch in batches]
+        receipts = [batch.receipt for batch in resumed if batch.receipt is not None and batch.error is None]
+        ids = (part.id for receipt in receipts for part in receipt.parts)
+        await self._wait_if_final(wait, ids, timeout_seconds, all_blocks=len(receipts) == len(resumed))
+        return resumed
 
     async def upload(
         self,
@@ -673,6 +681,17 @@ class AsyncNodeClient:
             on_progress=on_progress,
         )
 
+    async def _wait_if_final(
+        self, wait: WaitFor, ids: Iterable[bytes | None], timeout_seconds: float, *, all_blocks: bool = False
+    ) -> None:
+        from facechain.client.submitting.finality import wait_until_final
+
+        if wait == FINAL:
+            statements = [each for each in ids if each is not None]
+            await wait_until_final(
+                self.api, statements, timeout_seconds=timeout_seconds, all_blocks=all_blocks
+            )
+
     def _author(self, key: LedgerKey) -> Author:
         return Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
 
@@ -687,15 +706,18 @@ class AsyncNodeClient:
         return Outbox.of(DataDir(root=self._temporary_folder()) if is_read_only_default(folder) else folder)
 
     async def wait(
-        self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS
+        self, receipt: SubmissionReceipt, *, confirmations: WaitFor = 1, timeout_seconds: float = WAIT_SECONDS
     ) -> SubmissionReceipt:
-        """Wait until a submitted batch has `confirmations` confirmations, and return the updated receipt.
+        """Wait until a submitted batch has `confirmations` confirmations, or is `"final"`. Return the updated receipt.
+
+        The wait goes on while the node restarts.
 
         Raises:
+            UnreachableError: the node was still away when the timeout expired.
             RefusedError: the node dropped one of the batch's statements.
             CheckFailedError: the timeout expired, or one of the statements never reached a node.
         """
-        clock = asyncio.get_running_loop().time
+        count, clock = confirmations_of(confirmations, timeout_seconds), asyncio.get_running_loop().time
         deadline = clock() + timeout_seconds
         parts = []
         for part in receipt.parts:
@@ -703,12 +725,11 @@ class AsyncNodeClient:
                 raise CheckFailedError(
                     f"{part.label} is {part.level}, so no node has it", advice="submit the images again"
                 )
-            found = await self.api.wait(
-                part.id, confirmations=confirmations, timeout_seconds=deadline - clock()
-            )
+            found = await self.api.wait(part.id, confirmations=count, timeout_seconds=deadline - clock())
             parts.append(
                 replace(part, level=found.receipt, height=found.height, confirmations=found.confirmations)
             )
+        await self._wait_if_final(confirmations, (part.id for part in parts), max(deadline - clock(), 0))
         return replace(receipt, parts=tuple(parts))
 
     async def retract(
@@ -720,7 +741,7 @@ class AsyncNodeClient:
         record: int | None = None,
         force: bool = False,
         keep_attached: bool = False,
-        wait: int = 0,
+        wait: WaitFor = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
         """Withdraw a registration. It stays visible on the chain, marked as withdrawn.
@@ -740,6 +761,7 @@ class AsyncNodeClient:
         """
         from facechain.client.submitting.removals.retraction import plan_retractions, send_retractions
 
+        confirmations = confirmations_of(wait, timeout_seconds)
         wanted, outbox = await in_thread(read_target, target), self._outbox()
         plan = await plan_retractions(
             self.api,
@@ -753,9 +775,10 @@ class AsyncNodeClient:
         )
         author = self._author(key)
         sent = await send_retractions(
-            self.api, outbox, author, plan.payloads, wait=wait, timeout_seconds=timeout_seconds
+            self.api, outbox, author, plan.payloads, wait=confirmations, timeout_seconds=timeout_seconds
         )
-        await plan.confirm(self.api, is_mined=wait > 0)
+        await plan.confirm(self.api, is_mined=confirmations > 0)
+        await self._wait_if_final(wait, (status.id for status in sent), timeout_seconds)
         return sent[-1]
 
     async def erase(
@@ -764,7 +787,7 @@ class AsyncNodeClient:
         *,
         key: LedgerKey,
         force: bool = False,
-        wait: int = 0,
+        wait: WaitFor = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> ErasureReceipt:
         """Make every node permanently delete an image's file or a batch's files. The registration stays valid.
@@ -778,21 +801,24 @@ class AsyncNodeClient:
         from facechain.client.marking.manage_queued_images import queued_images
         from facechain.client.submitting.removals.erasure import erase
 
+        confirmations = confirmations_of(wait, timeout_seconds)
         author, wanted = self._author(key), await in_thread(read_target, target)
         queued = await in_thread(queued_images, self._outbox(), wanted)
-        return await erase(
+        receipt = await erase(
             self.api,
             self._outbox(),
             author,
             wanted,
-            wait=wait,
+            wait=confirmations,
             timeout_seconds=timeout_seconds,
             queued=queued,
             guard=LossGuard(force=force),
         )
+        await self._wait_if_final(wait, (status.id for status in receipt.statements), timeout_seconds)
+        return receipt
 
     async def erase_attachments(
-        self, batch: Id, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+        self, batch: Id, *, key: LedgerKey, wait: WaitFor = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> StatementStatus:
         """Make nodes permanently delete a batch's file list, attachments and published labels. Its images stay.
 
@@ -800,10 +826,17 @@ class AsyncNodeClient:
         """
         from facechain.client.submitting.removals.attachment_erasure import erase_attachments
 
-        author = self._author(key)
-        return await erase_attachments(
-            self.api, self._outbox(), author, read_target(batch), wait=wait, timeout_seconds=timeout_seconds
+        author, confirmations = self._author(key), confirmations_of(wait, timeout_seconds)
+        status = await erase_attachments(
+            self.api,
+            self._outbox(),
+            author,
+            read_target(batch),
+            wait=confirmations,
+            timeout_seconds=timeout_seconds,
         )
+        await self._wait_if_final(wait, [status.id], timeout_seconds)
+        return status
 
     async def grant_view(
         self,
@@ -812,7 +845,7 @@ class AsyncNodeClient:
         *,
         key: LedgerKey,
         until_height: int | None = None,
-        wait: int = 0,
+        wait: WaitFor = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
         """Allow another person to decrypt the images of a batch that `key` submitted with `encrypt`.
@@ -821,6 +854,7 @@ class AsyncNodeClient:
         """
         from .decrypting import draft_grant
 
+        confirmations = confirmations_of(wait, timeout_seconds)
         payload = await draft_grant(
             self.api,
             _read_id(batch),
@@ -830,7 +864,11 @@ class AsyncNodeClient:
             trusted=self._trusted,
         )
         author = self._author(key)
-        return await author.say(self.api, Kind.VIEW_GRANT, payload, wait=wait, timeout=timeout_seconds)
+        status = await author.say(
+            self.api, Kind.VIEW_GRANT, payload, wait=confirmations, timeout=timeout_seconds
+        )
+        await self._wait_if_final(wait, [status.id], timeout_seconds)
+        return status
 
     async def save_images(self, subject: Id | Path, folder: Path, *, key: DecryptionKey) -> SavedImages:
         """Decrypt a private batch into a folder, and check each image against its record on the chain.
@@ -872,6 +910,6 @@ def _read_id(given: Id) -> bytes:
     return read_digest(given if isinstance(given, str) else given.hex())
 
 
-def _read(image: Path | bytes) -> AuditedImage:
-    with reading_input():
-        return open_image(image) if isinstance(image, Path) else read_image(image, "image")
+def _read(image: ImageInput) -> AuditedImage:
+    given = read_given(image)
+    return replace(read_image(given.data, given.name), is_file=given.is_file)

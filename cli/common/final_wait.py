@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -44,7 +45,6 @@ def await_checkpoint(
     resume: Step | None = None,
 ) -> None:
     """Wait as `wait_until_final` does, and report on stderr why that may take long, and when it has ended."""
-    from facechain.client.base.node_requests import note_answered
     from facechain.client.submitting.finality import wait_until_final
     from facechain.client.witnessing.overdue import explain_overdue
 
@@ -63,7 +63,7 @@ def await_checkpoint(
             found, advice = await explain_overdue(client, target.data_dir, checkpoints, overdue)
             say_warning(f"{found}; {advice}")
 
-        note_answered(client)  # in the session that sent the statements
+        deadline = asyncio.get_running_loop().time() + target.timeout
         return await wait_until_final(
             client,
             statements,
@@ -74,7 +74,7 @@ def await_checkpoint(
             on_overdue=warn,
             on_delay=None
             if is_quiet
-            else partial(note_delay, (await client.persistent_for(target.timeout).params()).spacing_ms),
+            else partial(note_delay, (await client.until(deadline).params()).spacing_ms),
             outlasts_delay=isinstance(target.timeout, DefaultTimeout),
         )
 

@@ -6,14 +6,20 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.node.settings.last_start import has_node, is_own_api
 
 from .low_level_client import NodeApi
-from .node_requests import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE, read_without_token
-from .node_url import base_url, without_credentials
+from .node_requests import (
+    ADMIN_TOKEN_VARIABLE,
+    COMMAND_PATIENCE_SECONDS,
+    TOKEN_VARIABLE,
+    Credentials,
+    use_token_file,
+)
 
 if TYPE_CHECKING:
     from facechain.node.settings.data_dir import DataDir
@@ -80,23 +86,22 @@ def client_for(
     The token of a directory that has its own node is that node's secret. So reads do not carry it to another
     node, such as a partner's mirror. A token that the settings have moved is never sent to another node.
     """
-    is_given = token is not None or os.environ.get(ADMIN_TOKEN_VARIABLE if as_admin else TOKEN_VARIABLE)
-    if not is_given and data_dir is not None:
-        moved = moved_token(data_dir, as_admin=as_admin)
-        if moved is not None and is_own_api(data_dir, without_credentials(base_url(api))):
-            token = moved
     if token is None:
-        token = admin_token(data_dir) if as_admin and data_dir is not None else api_token(data_dir)
+        token = _token(ADMIN_TOKEN_VARIABLE if as_admin and data_dir is not None else TOKEN_VARIABLE, None)
     client = NodeApi(api, token=token, **patience)
-    if (
-        token
-        and not is_given
-        and data_dir is not None
-        and has_node(data_dir)
-        and not is_own_api(data_dir, client.api)
-    ):
-        read_without_token(client)
+    if token is None and data_dir is not None:
+        use_token_file(client, partial(_stored_credentials, data_dir, client.api, as_admin=as_admin))
     return client
+
+
+def _stored_credentials(data_dir: DataDir, api: str, *, as_admin: bool) -> Credentials:
+    moved = moved_token(data_dir, as_admin=as_admin)
+    if moved is not None and is_own_api(data_dir, api):
+        return Credentials(moved)
+    token = admin_token(data_dir) if as_admin else api_token(data_dir)
+    return Credentials(
+        token, is_for_writes=bool(token) and has_node(data_dir) and not is_own_api(data_dir, api)
+    )
 
 
 def ask_node(

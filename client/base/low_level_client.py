@@ -195,14 +195,17 @@ class NodeApi(NodeSession):
     ) -> StatementStatus:
         """Poll until the statement has `confirmations` confirmations, and return its status.
 
+        The wait goes on while the node restarts.
+
         Raises:
+            UnreachableError: the node was still away when the timeout expired.
             RefusedError: the node dropped the statement.
             CheckFailedError: the timeout expired.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_seconds
         while True:
-            found = await self.statement(statement_id)
+            found = await self.until(deadline).statement(statement_id)
             if progress is not None:
                 progress(found)
             if found.confirmations >= confirmations:

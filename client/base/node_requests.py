@@ -12,6 +12,7 @@ import time
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from copy import copy
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final, Self
@@ -22,6 +23,7 @@ from facechain.node.wire.stall_limit import stall_limit
 
 from .connection_errors import CallerTimeout, ProxyBypassed, unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
+from .failures import is_line_failure
 from .node_url import base_url, without_credentials
 from .node_version import NodeTooOld, is_supported
 from .responses import AnswerError, Fields
@@ -42,6 +44,8 @@ UPLOAD_BYTES_MIN: Final = 2**14
 UPLOAD_BYTES_MAX: Final = 2**23
 EVENT_SECONDS: Final = 45.0
 """An event stream counts as dead after this long without data. A node sends a keep-alive every 15 s."""
+LAST_ANSWER_SECONDS: Final = 5.0
+"""How long a wait gives the node to answer its last request, beyond the deadline."""
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
 DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 4.0, 8.0, 10.0, 10.0, 10.0)
@@ -118,11 +122,28 @@ class NotANode(UnreachableError, AnswerError):
         self.code = _PROXY_CODES.get(status, "proxy-refused" if 300 <= status < 500 else "not-a-node")
 
 
+@dataclass(slots=True)
+class Credentials:
+    """The token that a session and all its views send."""
+
+    token: str | None
+    is_for_writes: bool = False
+    """Whether the token is another node's secret, which reads must not carry."""
+    source: Callable[[], Credentials] | None = None
+    """Reads the token's file again. None if the caller gave the token."""
+
+    def read_again(self) -> None:
+        if self.source is not None:
+            with suppress(OSError, ValueError):  # the file is being replaced
+                current = self.source()
+                self.token, self.is_for_writes = current.token, current.is_for_writes
+
+
 class NodeSession:
     """An HTTP session with one node, used with `async with`. Tasks may share it and may be cancelled."""
 
     _drop_delays_seconds: tuple[float, ...] = ()
-    _reads_without_token = False
+    _deadline: float | None = None
 
     def __init__(
         self,
@@ -145,7 +166,7 @@ class NodeSession:
         self._url = base_url(api)
         self.api = without_credentials(self._url)
         """The base URL without credentials, which is safe to print."""
-        self._token = token
+        self._credentials = Credentials(token)
         self._request_seconds = request_seconds
         self._patience_seconds = patience_seconds
         self._proxy_patience_seconds = max(patience_seconds, proxy_patience_seconds)
@@ -175,6 +196,15 @@ class NodeSession:
         """Return a `persistent` view that waits less than `seconds` in total between the retries of one request."""
         view, count = self.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
         view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - a copy of this object
+        return view
+
+    def until(self, deadline: float) -> Self:
+        """Return a view of this open session for a wait that ends at `deadline`, by the event loop's clock.
+
+        Its `get` is repeated while the node is away, as during a restart, and does not outlast the deadline by much.
+        """
+        view = copy(self)
+        view._drop_delays_seconds, view._deadline = (), deadline  # noqa: SLF001 - a copy of this object
         return view
 
     def retries(self) -> Retries:
@@ -210,7 +240,20 @@ class NodeSession:
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
         """Send a GET request and return the parsed JSON response. Raise a ClientError on failure."""
-        return await self._request("GET", path, query=query)
+        if self._deadline is None:
+            return await self._request("GET", path, query=query)
+        clock = asyncio.get_running_loop().time
+        while True:
+            try:
+                async with asyncio.timeout_at(max(self._deadline, clock()) + LAST_ANSWER_SECONDS):
+                    return await self._request("GET", path, query=query)
+            except TimeoutError as error:
+                raise unreachable(self.api, error, was_reached=self._line.was_reached) from None
+            except UnreachableError as error:
+                is_outage = is_line_failure(error) or isinstance(error, NodeBusy)
+                if not is_outage or clock() + RETRY_SECONDS_MIN > self._deadline:
+                    raise
+            await asyncio.sleep(RETRY_SECONDS_MIN)
 
     async def call(
         self,
@@ -234,6 +277,7 @@ class NodeSession:
             async with AsyncExitStack() as stack:
                 # The caller may resume this generator from different tasks, so no timeout may span a `yield`.
                 async with asyncio.timeout(silence_seconds):
+                    self._credentials.read_again()  # a stream reconnects after a restart, which may bring a new token
                     answer = await stack.enter_async_context(
                         self._send("GET", path, media, query=query, is_stream=True)
                     )
@@ -279,6 +323,7 @@ class NodeSession:
         started, retries = clock(), self.retries()
         send = partial(self._send, method, path, media, query=query, body=body, content_type=content_type)
         while True:
+            token = self._credentials.token
             try:
                 content = await self._exchange(request, send, download)
                 return content if octets else read_answer(request, _OK, {}, content)
@@ -287,6 +332,8 @@ class NodeSession:
                     await self._blame_version()
                 if method == "GET" and self._request_seconds is None and download.has_advanced():
                     retries = Retries(self._line, DROP_DELAYS_SECONDS)
+                if self._has_new_token(error, token):
+                    continue
                 if error.code == "proxy-bypassed" or await self._waited_as_told(error, clock() - started):
                     continue
                 if not is_repeated:
@@ -309,6 +356,13 @@ class NodeSession:
                 if limit.expired():
                     raise CallerTimeout from None
                 raise
+
+    def _has_new_token(self, error: ClientError, sent: str | None) -> bool:
+        """Return whether the node has refused the token that was `sent`, and its file now has another one."""
+        if error.code not in {TOKEN_CODE, ADMIN_CODE}:
+            return False
+        self._credentials.read_again()
+        return self._credentials.token != sent
 
     @property
     def _stall_seconds(self) -> float | None:
@@ -364,8 +418,10 @@ class NodeSession:
         headers = {"Accept": media, **(more or {})}
         if content_type is not None:
             headers["Content-Type"] = content_type
-        if self._token is not None and not (self._reads_without_token and is_read(method, path)):
-            headers["Authorization"] = f"Bearer {self._token}"
+        if (token := self._credentials.token) and not (
+            self._credentials.is_for_writes and is_read(method, path)
+        ):
+            headers["Authorization"] = f"Bearer {token}"
         return self._transport.ask(
             method,
             path,
@@ -395,7 +451,11 @@ class NodeSession:
             if error is not None:
                 error.message += "; that may be the proxy in HTTPS_PROXY, and a direct connection failed too"
         if error is not None:
-            if answer.status == _UNAUTHORIZED and self._reads_without_token and error.code != ADMIN_CODE:
+            if (
+                answer.status == _UNAUTHORIZED
+                and self._credentials.is_for_writes
+                and error.code != ADMIN_CODE
+            ):
                 error.advice = (
                     f"set {TOKEN_VARIABLE} to that node's token; for reads, the data directory's token is "
                     "only sent to its own node"
@@ -411,14 +471,9 @@ class NodeSession:
             raise unreachable(self.api, error, was_reached=self._line.was_reached) from error
 
 
-def note_answered(session: NodeSession) -> None:
-    """Tell a session that its node has already answered in another session."""
-    session._line.has_answered = True  # noqa: SLF001 - this module's own class
-
-
-def read_without_token(session: NodeSession) -> None:
-    """Make a session send its token only with writes."""
-    session._reads_without_token = True  # noqa: SLF001 - this module's own class
+def use_token_file(session: NodeSession, source: Callable[[], Credentials]) -> None:
+    """Make a session send the token that `source` reads, and read it again when the node refuses it."""
+    session._credentials = replace(source(), source=source)  # noqa: SLF001 - this module's own class
 
 
 def is_read(method: str, path: str) -> bool:

@@ -47,9 +47,9 @@ async def wait_until_final(
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
     """
     clock = asyncio.get_running_loop().time
-    client = client.persistent_for(timeout_seconds)
     started, waiting = clock(), list(statements)
     deadline = started + timeout_seconds
+    client = client.until(deadline)
     if all_blocks:
         height = max(height, _last_registration(await client.checkpoints()))
     due = await _regular_vote_height(client, waiting[-1], on_delay) if waiting else 0
@@ -69,6 +69,7 @@ async def wait_until_final(
         if spacing_seconds and tip < checkpoints.height <= due:  # each block corrects the estimate
             tip = checkpoints.height
             deadline = clock() + (due - tip) * spacing_seconds + timeout_seconds
+            client = client.until(deadline)
         if clock() + POLL_SECONDS > deadline:
             waited = f"{round(deadline - started) if spacing_seconds else timeout_seconds:g} s"
             reach = (

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.client.base.errors import UsageError
+
 if TYPE_CHECKING:
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.media.marks.generator_model import Model
@@ -43,6 +45,15 @@ class SubmitRequest:
     """The arguments that a suggested command needs to use the same node and keys."""
     has_new_images: bool = False
     """Whether a running producer has just generated the images, so that no earlier batch need be searched for them."""
+
+    def __post_init__(self) -> None:
+        """Refuse a value of the wrong type, which the outbox could not read back, or which would count as true."""
+        for name in ("skip_damaged", "publish_folder", "private", "encrypt", "unpublished", "upload"):
+            if not isinstance(value := getattr(self, name), bool):
+                raise UsageError(f"{name} must be True or False, not {value!r}")
+        for name in ("title", "terms"):
+            if not isinstance(value := getattr(self, name), str | None):
+                raise UsageError(f"{name} must be a string, not {value!r}")
 
     @property
     def is_private(self) -> bool:

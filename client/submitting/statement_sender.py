@@ -110,9 +110,13 @@ class StatementSender:
         return is_in_time
 
     async def is_all_held(self) -> bool:
-        """Ask the node about this batch's statements, update their status, and return whether it has them all."""
+        """Ask the node about this batch's statements, update their status, and return whether it has them all.
+
+        This is part of a wait, so it outlasts a restart of the node.
+        """
+        client = self._client.until(self._deadline)
         for item in (*self.progress.stages, *self.progress.parts):
-            if item.id is None or not await self._is_held(item, item.id):
+            if item.id is None or not await self._is_held(item, item.id, client):
                 return False
         return True
 
@@ -315,9 +319,11 @@ class StatementSender:
             )
         await in_thread(check_not_withdrawn, self.batch.outbox, self.batch.saved, item.slot)
 
-    async def _is_held(self, item: StatementProgress, statement_id: bytes) -> bool:
+    async def _is_held(
+        self, item: StatementProgress, statement_id: bytes, client: NodeApi | None = None
+    ) -> bool:
         try:
-            status = await self._client.statement(statement_id)
+            status = await (client or self._client).statement(statement_id)
         except NotFoundError:
             item.level = MISSING
             return False

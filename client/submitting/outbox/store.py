@@ -278,6 +278,8 @@ class Draft:
             # A stored batch may lack these fields.
             given = {"sizes": [], "sealed": False, "seeds": [], "models": [], **content}
             values: dict[str, Any] = {field.name: given[field.name] for field in fields(cls)}
+            if type(values["wait"]) is not int or values["wait"] < 0:  # a program's argument, saved unchecked
+                values["wait"] = int(values["wait"] in ("final", 1))
             for name, may_be_null in _HEX_FIELDS.items():
                 if values[name] is not None or not may_be_null:
                     values[name] = _hash(name, values[name])

@@ -29,7 +29,7 @@ def write(path, text, *, owner=None, group=None, mode=0o600):
 
 def sent(layout, api=OWN, **options):
     """Return the token of a client for `api`. No request is made."""
-    return client_for(api, layout, **options)._token
+    return client_for(api, layout, **options)._credentials.token
 
 
 @pytest.fixture

@@ -1,0 +1,23 @@
+"""Checks the arguments with which a program says how long to wait, before anything is saved or signed."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+from facechain.client.base.errors import UsageError
+
+WaitFor: TypeAlias = int | Literal["final"]
+"""A number of confirmations, or `"final"` to wait until a checkpoint covers the statement."""
+
+FINAL: Final = "final"
+
+
+def confirmations_of(wait: object, timeout_seconds: object) -> int:
+    """Return how many confirmations `wait` asks for. Finality begins with one. Raise UsageError for a bad argument."""
+    if not isinstance(timeout_seconds, int | float) or not timeout_seconds >= 0:
+        raise UsageError(f"timeout_seconds must be a number that is not negative, not {timeout_seconds!r}")
+    if wait == FINAL:
+        return 1
+    if type(wait) is not int or wait < 0:
+        raise UsageError(f"cannot wait for {wait!r}", advice=f"pass a number of confirmations, or {FINAL!r}")
+    return wait
