@@ -645,6 +645,7 @@ class AsyncNodeClient:
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
         dry_run: bool = False,
+        yes: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> UploadedCopy:
         """Upload the missing files of an already registered batch to the node.
@@ -658,12 +659,13 @@ class AsyncNodeClient:
 
         Raises:
             NotFoundError: no batch on the node's chain has these images.
-            RefusedError: the batch that contains the images does not publish its files.
+            RefusedError: the batch that contains the images does not publish its files. Or its files were kept
+                off the node until now, and you did not pass `yes`.
         """
         from facechain.client.submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
-        request = SubmitRequest(attach=attach, register=register)
+        request = SubmitRequest(attach=attach, register=register, yes=yes)
         return await upload_copy(
             client, outbox, Path(copy), request, dry_run=dry_run, on_progress=on_progress
         )
@@ -740,6 +742,7 @@ class AsyncNodeClient:
         reason: str,
         record: int | None = None,
         force: bool = False,
+        yes: bool = False,
         keep_attached: bool = False,
         wait: WaitFor = 0,
         timeout_seconds: float = WAIT_SECONDS,
@@ -751,8 +754,8 @@ class AsyncNodeClient:
         administrator's. A batch with several parts needs one statement for each part, and the status of the
         last statement is returned.
 
-        A warning is logged for each of the author's other batches that would lose images. If there are such
-        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set. If an
+        If other batches of the author would lose images, this raises `RefusedError`, unless you pass `yes`. If
+        the target also has a newer version, you need `force` instead. If an
         image stays valid through another key's registration, the method withdraws what `key` is allowed to,
         and then raises `RefusedError`.
 
@@ -771,7 +774,7 @@ class AsyncNodeClient:
             record=record,
             reason=reason,
             keep_attached=keep_attached,
-            guard=LossGuard(force=force),
+            guard=LossGuard.for_program(force=force, yes=yes),
         )
         author = self._author(key)
         sent = await send_retractions(
@@ -787,6 +790,7 @@ class AsyncNodeClient:
         *,
         key: LedgerKey,
         force: bool = False,
+        yes: bool = False,
         wait: WaitFor = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> ErasureReceipt:
@@ -795,8 +799,8 @@ class AsyncNodeClient:
         `key` must be the key that registered the files first, or an administrator's. Specify an image as a
         path, bytes or a hash.
 
-        A warning is logged for each of the author's other batches that would lose images. If there are such
-        batches and the target has a newer version, this raises `RefusedError`, unless `force` is set.
+        If other batches of the author would lose images, this raises `RefusedError`, unless you pass `yes`. If
+        the target also has a newer version, you need `force` instead.
         """
         from facechain.client.marking.manage_queued_images import queued_images
         from facechain.client.submitting.removals.erasure import erase
@@ -812,7 +816,7 @@ class AsyncNodeClient:
             wait=confirmations,
             timeout_seconds=timeout_seconds,
             queued=queued,
-            guard=LossGuard(force=force),
+            guard=LossGuard.for_program(force=force, yes=yes),
         )
         await self._wait_if_final(wait, (status.id for status in receipt.statements), timeout_seconds)
         return receipt

@@ -1,14 +1,15 @@
 """Asks the person at a terminal a yes/no question before a step that cannot be undone.
 
-A script is never asked. Each caller decides what happens when `can_ask` is false.
+Where nobody can be asked, the answer is no. Only an option such as `--yes` gives the answer in advance.
 """
 
 import sys
 
 import click
 
-from facechain.cli.errors import RefusedError
+from facechain.cli.errors import RefusedError, changed_command
 from facechain.cli.terminal_text import for_stderr
+from facechain.consensus.base.steps import Step
 
 
 def can_ask() -> bool:
@@ -31,25 +32,27 @@ def confirm(question: str) -> bool:
     )
 
 
-yes_option = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation after warnings.")
+yes_option = click.option(
+    "--yes",
+    "-y",
+    is_flag=True,
+    help="Answer yes to questions. Without a terminal, the answer is otherwise no.",
+)
 
 
-def confirm_loss(question: str, *, is_waived: bool) -> None:
-    """Ask before data is dropped, after a warning has been printed. Raises RefusedError if the answer is no.
+def require_yes(question: str, *, is_waived: bool, undone: str = "changed") -> None:
+    """Ask before a step that cannot be undone, unless `is_waived`. Print the reason for the question first.
 
-    A command whose output goes to a file or a pipe is part of a script, and is not asked.
-    """
-    if not is_waived and can_ask() and not is_script() and not confirm(question):
-        raise RefusedError("not confirmed; nothing was changed")
-
-
-def confirm_signing(question: str, *, is_waived: bool) -> None:
-    """Ask the user to confirm signing, after a warning has been printed.
-
-    The question is skipped if `is_waived` is true or there is no terminal.
+    `undone` completes the error's "nothing was ...".
 
     Raises:
-        RefusedError: the answer is no.
+        RefusedError: the answer is no, or nobody can be asked.
     """
-    if not is_waived and can_ask() and not confirm(question):
-        raise RefusedError("not confirmed; nothing was signed")
+    if is_waived or confirm(question):
+        return
+    if can_ask():
+        raise RefusedError(f"not confirmed; nothing was {undone}")
+    raise RefusedError(
+        f"this needs confirmation, but there is no terminal; nothing was {undone}",
+        advice=Step("to go on anyway, ", changed_command({"--yes": None})),
+    )

@@ -21,7 +21,7 @@ from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
 from .output import facts, say, say_left_out, say_warning
 from .progress import Progress, bars
-from .questions import can_ask, confirm_signing, is_script
+from .questions import can_ask, is_script, require_yes
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -202,7 +202,7 @@ def warn_and_ask(
             advice="if the list above is right, add --yes",
         )
     say_meant_command(mistakes, folder)
-    confirm_signing(question, is_waived=False)
+    require_yes(question, is_waived=False, undone="signed")
 
 
 def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:

@@ -22,7 +22,7 @@ from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, u
 from .options import Wait, bundle_options, signing_options, usual_key_option
 from .output import emit, facts, say, say_warning, show_fitted
 from .progress import bars
-from .questions import can_ask, confirm_signing
+from .questions import can_ask, require_yes
 from .submit_image_batch import SubmissionTarget
 
 if TYPE_CHECKING:
@@ -161,7 +161,7 @@ def with_usual_key(signing: Signing, action: str, *, yes: bool) -> Signing:
             ctx=context, param=next(p for p in context.command.params if p.name == "key")
         )
     say(f"signing with the key {key} ({ledger_key_info(signing.data_dir, key).public.hex()})")
-    confirm_signing(f"{action} with this key? This cannot be undone.", is_waived=yes)
+    require_yes(f"{action} with this key? This cannot be undone.", is_waived=yes, undone="signed")
     return replace(signing, key=key)
 
 
@@ -197,7 +197,7 @@ def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived:
     def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
         for line in () if is_image or force else instead:
             say(line)
-        confirm_signing(question, is_waived=is_waived or force)
+        require_yes(question, is_waived=is_waived or force, undone="signed")
 
     return LossGuard(force=force, on_warning=cache(say_warning), before_loss=before_loss)
 

@@ -16,7 +16,7 @@ from facechain.cli.common.options import api_option, data_dir_option, examples, 
 from facechain.cli.common.output import emit, say, say_left_out, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import confirm_signing, yes_option
+from facechain.cli.common.questions import require_yes, yes_option
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
 from facechain.cli.help_pages import USUAL
@@ -189,14 +189,14 @@ def mark(
             watermark=watermarks is not None,
             on_progress=progress,
             on_left_out=say_left_out,
-            on_real_faces=partial(_ask_about_real_faces, is_waived=yes or as_json),
+            on_real_faces=partial(_ask_about_real_faces, is_waived=yes),
         )
     _print(report, as_json=as_json)
 
 
 def _ask_about_real_faces(warning: str, *, is_waived: bool) -> None:
     say_warning(warning)
-    confirm_signing("Mark them as AI-generated all the same?", is_waived=is_waived)
+    require_yes("Mark them as AI-generated all the same?", is_waived=is_waived, undone="signed")
 
 
 def _options(

@@ -25,7 +25,7 @@ from facechain.cli.common.options import (
 from facechain.cli.common.output import columns, emit, emit_report, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import confirm, confirm_loss, yes_option
+from facechain.cli.common.questions import confirm, require_yes, yes_option
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError, changed_command
 from facechain.consensus.base.display import counted, size_text
 from facechain.consensus.base.steps import Step
@@ -415,7 +415,7 @@ def _bars_until_drop(action: str, *, is_waived: bool) -> Iterator[tuple[Progress
         def before_drop(dropped: DroppedBlocks) -> None:
             stack.close()
             say_warning(f"this {action} drops {dropped}")
-            confirm_loss("Drop these blocks?", is_waived=is_waived)
+            require_yes("Drop these blocks?", is_waived=is_waived)
 
         yield stack.enter_context(bars()), before_drop
 
@@ -517,15 +517,15 @@ def reindex(*, data_dir: DataDir, as_json: bool, force: bool = False, yes: bool 
     protocol version that this release does not support, the command changes nothing and exits with code 6.
 
     If blocks are left out, the old store is kept in store/former. A node without configured peers drops final
-    blocks only with --force. The command first reports how many there are and, when run interactively, asks
-    for confirmation.
+    blocks only with --force. The command first reports how many there are, and without --force it asks for
+    confirmation.
     """
     from facechain.node.configured_peers import has_configured_peers
     from facechain.node.maintenance.lost_blocks import describe_former_store
     from facechain.node.maintenance.reindex import reindex_node
 
     has_peers = partial(has_configured_peers, data_dir, os.environ)
-    with _bars_until_drop("reindex", is_waived=yes) as (progress, before_drop):
+    with _bars_until_drop("reindex", is_waived=yes or force) as (progress, before_drop):
         done = reindex_node(data_dir, progress, force=force, has_peers=has_peers, before_drop=before_drop)
     content = _fields(done, "height", "tip", "side_blocks", "left_out")
     if done.former_store is not None:
@@ -557,8 +557,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
 
     Headers, state, indexes and signed statements are kept. The node can no longer serve the pruned blocks,
     build proofs from them, or switch to a branch that would replace them. The command first reports how many
-    data sets those blocks contain. If the node has no configured peers, it also asks for confirmation when
-    run interactively.
+    data sets those blocks contain. If the node has no configured peers, it also asks for confirmation.
     """
     from facechain.node.configured_peers import has_configured_peers
     from facechain.node.maintenance.prune import check_not_a_mirror, describe_pruning
@@ -570,7 +569,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
         say(f"note: after pruning, the node can follow reorganisations of at most {keep} blocks")
     if loss := describe_pruning(data_dir.store, keep):
         say_warning(f"{loss}")
-        confirm_loss("Prune these blocks?", is_waived=yes or has_configured_peers(data_dir, os.environ))
+        require_yes("Prune these blocks?", is_waived=yes or has_configured_peers(data_dir, os.environ))
     with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)
     content = _fields(done, "height", "pruned_below", "blocks", "dropped_bytes", "file_bytes")

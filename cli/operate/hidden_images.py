@@ -10,7 +10,7 @@ import click
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
-from facechain.cli.common.questions import confirm_loss, yes_option
+from facechain.cli.common.questions import require_yes, yes_option
 from facechain.cli.errors import CommandError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir, delete: bool = Fals
 
     target = _find_with_hidden(image, api, data_dir)
     _warn_of_other_sets(target, api, data_dir)
-    confirm_loss("This node may have the only copy. Delete it anyway?", is_waived=yes or not delete)
+    require_yes("This node may have the only copy. Delete it anyway?", is_waived=yes or not delete)
     for digest in target.files:
         hide(data_dir.hidden_pictures, digest)
     for statement in target.statements:

@@ -92,16 +92,14 @@ def retract(
     reason, and nodes stop serving the file. To delete a file but keep its registration valid, use `facechain
     erase`.
 
-    Later batches with these images lose them too. The command lists any by the same author, and asks first when run
-    interactively. Scripts must pass --key. The exit code is 5 if an older batch keeps one of the images valid.
+    Later batches with these images lose them too. The command lists any by the same author, and asks first. A script
+    must then pass --yes, and always needs --key. The exit code is 5 if an older batch keeps one of the images valid.
     """
     from facechain.client.submitting.removals.retraction import send_retractions
 
     subject = join_names([target, *map(str, more)]) if record is None else f"record {record} of {target}"
     signing = with_usual_key(signing, f"Withdraw {subject}", yes=yes)
-    guard = loss_guard(
-        "Withdraw it anyway?", instead=[_KEEP_BOTH], force=force, is_waived=yes or signing.as_json
-    )
+    guard = loss_guard("Withdraw it anyway?", instead=[_KEEP_BOTH], force=force, is_waived=yes)
     plan = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
     send = partial(send_retractions, outbox=signing.outbox, author=signing.author(), payloads=plan.payloads)
     sent = signing.ask_and_wait(partial(send, wait=signing.wait, timeout_seconds=signing.timeout))

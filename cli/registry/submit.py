@@ -211,12 +211,12 @@ def submit(
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
     _refuse_arguments(has_batch=batch is not None)
-    request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), **choices)
+    request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), yes=yes, **choices)
     if upload_only:
         from .upload_copy import upload_files
 
         copy = _check_upload_only(batch, request, resume=resume)
-        return upload_files(copy, request, target, dry_run=dry_run, as_json=as_json, yes=yes)
+        return upload_files(copy, request, target, dry_run=dry_run, as_json=as_json)
     _check_mode(batch, request, resume=resume, dry_run=dry_run, replaces=replaces)
     request = replace(request, replaces=read_predecessor(replaces, target))
     if resume:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import confirm_loss
+from facechain.cli.common.questions import require_yes
 from facechain.cli.common.submit_image_batch import SubmissionTarget
 from facechain.cli.errors import ExitCode
 from facechain.client.base.low_level_client import NodeApi
@@ -18,7 +18,7 @@ from facechain.media.files.listed_paths import OWN_LIST
 
 
 def upload_files(
-    path: Path, request: SubmitRequest, target: SubmissionTarget, *, dry_run: bool, as_json: bool, yes: bool
+    path: Path, request: SubmitRequest, target: SubmissionTarget, *, dry_run: bool, as_json: bool
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
     shown: list[str] = []
@@ -27,7 +27,7 @@ def upload_files(
         shown.extend(warnings)
         for warning in warnings:
             say_warning(warning)
-        confirm_loss("Publish these files?", is_waived=yes or as_json or dry_run)
+        require_yes("Publish these files?", is_waived=False, undone="uploaded")
 
     async def upload(client: NodeApi) -> UploadedCopy:
         client, outbox = client.persistent_for(target.timeout), target.outbox

@@ -33,6 +33,8 @@ class SubmitRequest:
     unpublished: bool = False
     upload: bool = True
     wait: int = 0
+    yes: bool = False
+    """Whether the author has answered yes in advance to the questions about likely mistakes."""
     author: bytes = b""
     """The public key that will sign. A dry run may leave it empty."""
     key_name: str = ""

@@ -43,7 +43,7 @@ class Lab:
         return output(self.capsys, *line.split(), *more)
 
     def restore(self, *options):
-        return " ".join(self.json("db restore backup", *options)["warnings"])
+        return " ".join(self.json("db restore backup --yes", *options)["warnings"])
 
     @contextmanager
     def running(self):

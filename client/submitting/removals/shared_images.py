@@ -45,14 +45,19 @@ class LossGuard:
     force: bool = False
     """Whether to proceed even if the target was replaced by a newer version."""
     on_warning: Callable[[str], object] = _log.warning
-    before_loss: Callable[[bool], object] = lambda _is_image: None
-    """Called after the warnings if other batches would lose images.
+    before_loss: Callable[[bool], object] | None = None
+    """Asks the author after the warnings, if other batches would lose images. Without it, only `force` goes on.
 
     Its argument says whether the target is a single image. If it raises an error, nothing is signed.
     """
 
+    @classmethod
+    def for_program(cls, *, force: bool, yes: bool) -> Self:
+        """Return the guard for a caller that cannot be asked, and so answers in advance."""
+        return cls(force=force).without_question() if yes else cls(force=force)
+
     def without_question(self) -> Self:
-        """Return a guard that warns and refuses like this one, but does not call `before_loss`."""
+        """Return a guard that warns and refuses like this one, but takes the answer to its question as yes."""
         return replace(self, before_loss=lambda _is_image: None)
 
     async def check(
@@ -69,13 +74,13 @@ class LossGuard:
         Each target is a part's id and a position in that part. The position None means the whole part.
 
         `is_image` means that the user named an image, not a batch. Such a request is meant to remove the
-        image from every version, so it is never refused.
+        image from every version, so a yes is enough.
 
         Batches that have the files as attachments get a warning too, unless the withdrawal lets them keep the
         files (`keep_attached`). Before an erasure, `on_warning` also learns what that means for the pixels.
 
         Raises:
-            RefusedError: the target is a replaced version, and other batches would lose images.
+            RefusedError: other batches would lose images, and the target is a replaced version or nobody agreed.
         """
         try:
             warnings, is_replaced = await _consequences(client, action, targets, is_image=is_image)
@@ -100,8 +105,15 @@ class LossGuard:
             self.on_warning(warning)
         if action == "erase":
             self.on_warning(PIXELS_BARRED)
-        if has_losses or further:
+        if not (has_losses or further):
+            return warnings
+        if self.before_loss is not None:
             self.before_loss(is_image or any(record is not None for _, record in targets))
+        elif not self.force:
+            raise RefusedError(
+                f"nothing was signed, because {'; '.join(warnings)}",
+                advice="to go on anyway, pass `yes=True`",
+            )
         return warnings
 
 

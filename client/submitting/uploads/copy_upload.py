@@ -114,6 +114,12 @@ class UploadedCopy:
         }
 
 
+def _refuse_publishing(warnings: Sequence[str]) -> None:
+    raise RefusedError(
+        f"nothing was uploaded, because {'; '.join(warnings)}", advice="to publish the files, pass `yes=True`"
+    )
+
+
 async def upload_copy(
     client: NodeApi,
     outbox: Outbox,
@@ -122,7 +128,7 @@ async def upload_copy(
     *,
     dry_run: bool = False,
     on_progress: Progress = lambda *_: None,
-    before_publishing: Callable[[Sequence[str]], object] = lambda _warnings: None,
+    before_publishing: Callable[[Sequence[str]], object] = _refuse_publishing,
 ) -> UploadedCopy:
     """Upload those files of a folder or archive that belong to a published batch, and that the node lacks.
 
@@ -131,9 +137,9 @@ async def upload_copy(
     3. Choose the batches that the folder is a copy of.
     4. Upload the files of those, and of the others whose images are all in the folder.
 
-    Of the `request`, only the patterns and `upload` count. Without `upload`, only file lists are uploaded.
-    Otherwise `before_publishing` gets the warnings about batches
-    whose files would become public for the first time. If it raises an error, nothing is uploaded.
+    Of the `request`, only the patterns, `upload` and `yes` count. Without `upload`, only file lists are uploaded.
+    Without `yes`, `before_publishing` gets the warnings about batches whose files would become public for the first
+    time. If it raises an error, as it does by default, nothing is uploaded.
 
     Raises:
         NotFoundError: no batch on the node's chain has these images.
@@ -158,7 +164,7 @@ async def upload_copy(
         else:
             others, first_uploads = await _first_uploads(client, copy, own, others)
             warnings += first_uploads
-            if first_uploads:
+            if first_uploads and not (request.yes or dry_run):
                 before_publishing(first_uploads)
         if request.upload and await in_thread(any, map(_packed_images, own)):
             warnings.append(

@@ -177,7 +177,7 @@ def test_replaced_version_is_not_removed_without_force(publish, image_node, caps
 
 
 @pytest.mark.parametrize("command", [RETRACT, ERASE])
-def test_one_image_and_a_batch_that_was_not_replaced_go_with_a_warning(publish, capsys, command):
+def test_one_image_and_a_batch_that_was_not_replaced_need_a_yes(publish, capsys, command):
     first = publish(faces(1, 2), "One")
     second = publish(faces(2, 3, 4), "Two", first)
     publish(faces(3, 4, 5), "Other")
@@ -185,7 +185,9 @@ def test_one_image_and_a_batch_that_was_not_replaced_go_with_a_warning(publish, 
         ("faces-1-2/02.png", '"Two") would lose 1'),
         (second["link"], '"Other") would lose 2'),
     ):
-        assert run([*command, target, *AS_AUTHOR]) == 0
+        assert run([*command, target, *AS_AUTHOR, "--json"]) == 5
+        capsys.readouterr()
+        assert run([*command, target, *AS_AUTHOR, "--yes"]) == 0
         said = capsys.readouterr().err
         assert (loss in said, said.count("would lose")) == (True, 1)
 

@@ -66,7 +66,7 @@ def publish(net, folder, key="lab", more=""):
 
 
 def retract(net, target, key="lab"):
-    return net.run(f"retract {target} --reason wrong --key {key} --wait 1")
+    return net.run(f"retract {target} --reason wrong --key {key} --wait 1 --yes")
 
 
 def agree(net, line):
@@ -159,12 +159,12 @@ def test_after_a_theft_the_new_batch_decides(net):
     batch = publish(net, "one", "new")
     for key, path in (("new", "one/0.png"), ("alice", "one/1.png")):
         assert (retract(net, path, key)[0], fate(net, path)) == (0, GONE)
-    assert net.run(f"erase {batch} --key new --wait 1")[0] == 5
+    assert net.run(f"erase {batch} --key new --wait 1 --yes")[0] == 5
     net.put(NEW, Erasure(batch=bytes.fromhex(batch), record=2).payload())
     assert fate(net, "one/2.png") == VALID
-    assert net.json(f"retract {batch} --reason wrong --key alice --wait 1")["still_valid"] == []
+    assert net.json(f"retract {batch} --reason wrong --key alice --wait 1 --yes")["still_valid"] == []
     assert fate(net, "one/2.png") == GONE
-    assert net.json(f"erase {batch} --key alice --wait 1")["files"] == 3
+    assert net.json(f"erase {batch} --key alice --wait 1 --yes")["files"] == 3
     with net.node.node.chain.snapshot() as chain:
         assert all(FileStates().must_delete(chain, digest(path)) for path in Path("one").iterdir())
 
@@ -174,7 +174,7 @@ def test_a_dispute_brings_nothing_back_and_submit_warns(net, is_mined):
     publish(net, "one")
     publish(net, "two")
     retract(net, "one/0.png")
-    net.json("erase one/1.png --key lab --wait 1")
+    net.json("erase one/1.png --key lab --wait 1 --yes")
     recover_from_theft(net)
     net.node.node.blocks_after_submit = int(is_mined)
     code, text = net.run("submit --batch one --key new --wait 0")
@@ -198,7 +198,7 @@ def test_withdrawing_the_thiefs_batch_hides_what_it_made_public(net):
 @pytest.mark.parametrize("key, is_mined", [("lab", True), ("new", False)])
 def test_an_erased_image_does_not_return_in_another_file(net, key, is_mined):
     publish(net, "one")
-    net.json("erase one/0.png --key lab --wait 1")
+    net.json("erase one/0.png --key lab --wait 1 --yes")
     if key == "new":
         net.json("key rotate new --key lab --wait 1")
     publish(net, "three", "other")
@@ -215,7 +215,7 @@ def test_an_erased_image_does_not_return_in_another_file(net, key, is_mined):
 def test_a_match_of_pixels_deletes_nothing_and_spares_older_files(net):
     _, second, third = (publish(net, name) for name in ("one", "two", "three"))
     net.json(f"fetch {third} --out copy")
-    assert f"{third} would lose 3 images" in net.run(f"erase {second} --key lab --wait 1")[1]
+    assert f"{third} would lose 3 images" in net.run(f"erase {second} --key lab --wait 1 --yes")[1]
     assert [fate(net, f"{name}/0.png")[1] for name in ("one", "two", "three")] == [True, False, False]
     with net.node.node.chain.snapshot() as chain:
         assert not FileStates().must_delete(chain, digest("three/0.png"))
@@ -236,7 +236,7 @@ def test_a_pruned_node_withholds_the_same_files(net):
 
 def test_an_encrypted_batch_opens_whichever_images_are_gone(net):
     line = f"view show {publish(net, 'one', more='--encrypt')} --key lab --out seen"
-    net.json("erase one/0.png --key lab --wait 1")
+    net.json("erase one/0.png --key lab --wait 1 --yes")
     assert retract(net, "one/1.png two/1.png")[0] == 0
     shown = net.json(line)
     assert (shown["files"], shown["removed"], shown["missing"]) == (["00000002.png"], [0, 1], [])
@@ -249,7 +249,7 @@ def test_a_batch_is_withdrawn_at_a_node_that_has_pruned_its_earlier_version(net)
     first = net.register(LAB, 0, 1, 2).id.hex()  # `submit` would leave the batch in the node's cache
     net.put(LAB, Retract(target=bytes.fromhex(first), record=0, reason=""))
     prune_store(net.node.node.chain.store, 1)
-    line = f"retract {publish(net, 'two')} --reason wrong --key lab --wait 1"
+    line = f"retract {publish(net, 'two')} --reason wrong --key lab --wait 1 --yes"
     assert [net.run(f"{line} --record {record}")[0] for record in (0, 1)] == [0, 5]
     assert [item["batch"] for item in net.json(line)["still_valid"]] == [first, first]
     code, text = retract(net, first)
@@ -292,7 +292,7 @@ def test_after_a_theft_the_new_batch_is_erased_although_the_old_one_has_versions
     last = digest("one/2.png")
     if not is_whole:
         Path("one/2.png").unlink()
-    receipt = net.json(f"erase {publish(net, 'one', 'new')} --key alice --wait 1")
+    receipt = net.json(f"erase {publish(net, 'one', 'new')} --key alice --wait 1 --yes")
     assert len(receipt["statements"]) == statements
     with net.node.node.chain.snapshot() as chain:
         assert [FileStates().must_delete(chain, item) for item in (digest("one/0.png"), last)] == [

@@ -46,7 +46,7 @@ async def lab_folder(tmp_path, authors, start):
         await publish(lab, authors, [SHARED, LATER])
         async with start(lab) as library:
             await library.until(lambda: library.tip == lab.tip)
-        await picture_command(lab, "hide", first.id.hex(), "--delete")
+        await picture_command(lab, "hide", first.id.hex(), "--delete", "--yes")
         assert await left_after_deleting(lab) == {SHARED, LATER}
     return folder
 
@@ -107,7 +107,7 @@ async def test_set_whose_authors_role_was_rolled_back_keeps_its_images(tmp_path,
         first = await publish(lab, authors, [OWN, SHARED])
         await authors.mine(lab, authors.builder.statement(ADMIN, grant(Role.SUBMITTER, newcomer)))
         later = await publish(lab, authors, [SHARED], key=newcomer)
-        await picture_command(lab, "hide", first.id.hex(), "--delete")
+        await picture_command(lab, "hide", first.id.hex(), "--delete", "--yes")
     await command("db", "rollback", "--to", 1, "--data-dir", tmp_path / "lab")
     async with start(name="lab", mirror=False) as lab:
         assert lab.node.pool.get_by_id(later.id) is None
@@ -147,7 +147,7 @@ async def test_set_that_waits_only_in_a_mirrors_memory_keeps_its_images(authors,
         later = authors.batch(SUBMITTER, [SHARED])
         await lab.node.submit([later])
         await library.until(lambda: library.node.pool.get_by_id(later.id))
-        await picture_command(library, "hide", first.id.hex(), "--delete")
+        await picture_command(library, "hide", first.id.hex(), "--delete", "--yes")
         assert await left_after_deleting(library) == {SHARED}
 
 
@@ -156,7 +156,7 @@ async def test_set_that_is_mined_while_the_mempool_is_read_keeps_its_images(auth
         first = await publish(lab, authors, [OWN, SHARED])
         images = lab.node.hub.images
         images.upkeep.may_lack_blocks = lambda: True  # so only this test's steps delete
-        await picture_command(lab, "hide", first.id.hex(), "--delete")
+        await picture_command(lab, "hide", first.id.hex(), "--delete", "--yes")
         mempool = iter([first])
         steps = delete_marked(images.mirror.contents, mempool=mempool)
         while length_hint(mempool):

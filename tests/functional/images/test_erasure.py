@@ -103,7 +103,7 @@ async def test_a_pruned_node_and_one_from_its_snapshot_find_an_erasure_in_droppe
     for picture in PICTURES:  # as a release without erasure would have left the node
         files.write(picture.file_hash, picture.data)
     (pruned / "erasures").unlink(missing_ok=True)
-    await asyncio.to_thread(db, pruned, "prune", "--keep", 1)
+    await asyncio.to_thread(db, pruned, "prune", "--yes", "--keep", 1)
     await asyncio.to_thread(db, pruned, "snapshot", "export", "--out", file)
     await asyncio.to_thread(db, joined, "snapshot", "import", file, "--expect", tip.hex())
     async with live_node(pruned, authors.genesis) as node:

@@ -456,7 +456,7 @@ async def test_deleted_files_stay_away_until_they_are_shown_again(lab, authors, 
     async with start(lab) as library:
         await counted(library, 2)
         for name in names:
-            await picture_command(library, "hide", name, "--delete")
+            await picture_command(library, "hide", name, "--delete", "--yes")
         await library.until(lambda: len(kept(library)) == 3)
         left = kept(library)
         assert {TABLE, PICTURES[1].data} < set(left.values())
@@ -609,7 +609,7 @@ async def test_licence_that_outlives_its_set_is_no_sign_of_an_upload(lab, author
     ]
     async with start(lab) as library:
         await counted(library, 1, *((batch, "not-uploaded") for batch in gated))
-        await picture_command(library, "hide", first.id.hex(), "--delete")
+        await picture_command(library, "hide", first.id.hex(), "--delete", "--yes")
         await library.until(lambda: len(kept(library)) == 2 * sets)
         await library.node.hub.images.upkeep.count()
         assert {item.state for item in library.node.status().data_sets.others} == {"not-uploaded"}

@@ -41,7 +41,12 @@ def test_tools_beside_a_running_node_and_after_it(network: NetworkRecord, tmp_pa
         backup = db(data_dir, "backup", "--out", str(copy))
         exported = db(data_dir, "snapshot", "export", "--out", str(file))
         assert exported["height"] >= backup["height"] >= stats["height"]
-        for words in (("verify",), ("rollback", "--to", "1"), ("prune", "--keep", "1"), ("reindex",)):
+        for words in (
+            ("verify",),
+            ("rollback", "--to", "1"),
+            ("prune", "--yes", "--keep", "1"),
+            ("reindex",),
+        ):
             refused = run_command("db", *words, "--data-dir", str(data_dir))
             assert refused.returncode == 5
             assert f"process {node.pid}" in error_line(refused)
@@ -68,7 +73,7 @@ def test_a_rolled_back_and_a_pruned_node_go_on_and_damage_is_exit_code_2(network
         node.wait_for(lambda status: status.height >= BLOCKS, seconds=30, what="some blocks")
         assert node.end() == 0
     assert db(data_dir, "rollback", "--to", "2")["height"] == 2
-    assert db(data_dir, "prune", "--keep", "1", "--compact")["pruned_below"] == 2
+    assert db(data_dir, "prune", "--yes", "--keep", "1", "--compact")["pruned_below"] == 2
     assert db(data_dir, "verify")["pruned_below"] == 2
     with WarmNodeProcess(data_dir, network.genesis_file, *MINE) as node:
         node.wait_for(lambda status: status.height > BLOCKS, seconds=30, what="new blocks")

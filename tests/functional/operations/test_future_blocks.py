@@ -65,7 +65,7 @@ def test_a_backup_prevents_giving_up_only_blocks_that_were_lost_by_accident(lab,
     abandon = "db", "restore", "--abandon-final-blocks", "--yes"
     lab.restore("--replace")
     assert failure(capsys, *abandon)[0] == 5
-    lab.json("db restore newest --replace")
+    lab.json("db restore newest --replace --yes")
     roll_back(lab.layout.store, 2, refuse=True, force=True)  # as if the command was interrupted after this
     assert output(capsys, *abandon)["released_votes"] == 1
 

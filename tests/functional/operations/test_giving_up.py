@@ -112,7 +112,7 @@ def test_a_restored_server_signs_nothing_until_it_gives_up_and_then_every_link_w
         lab.publish("a")
         lab.run("db backup --out backup")
         link = lab.publish("bb")
-    restored = lab.run("db restore backup --replace")
+    restored = lab.run("db restore backup --replace --yes")
     plan = numbered(restored)
     assert (restored.count("lost final blocks"), len(plan)) == (1, 3)
     assert numbered(lab.run("doctor")) == plan
@@ -183,7 +183,7 @@ def test_the_printed_first_step_brings_the_blocks_back_and_nothing_is_given_up(l
         lab.run("db backup --out backup")
         link = lab.publish("a")
     shutil.copytree(lab.root / "store", second.root / "store")
-    advice = lab.run("db restore backup --replace")
+    advice = lab.run("db restore backup --replace --yes")
     with lab.running() as node, second.running() as peer:
         lab.run(command(advice, "facechain peers add").replace("HOST:PORT", peer.peer))
         node.wait_for(lambda status: not status.content["mining_waits"], seconds=60, what="the lost blocks")
@@ -282,7 +282,7 @@ def test_a_rebuilt_mirror_names_one_step_and_that_step_ends_its_wait(lab):
             what="the checkpoint",
         )
     lost = json.loads((mirror.root / "final-block.json").read_text())["height"]
-    lab.give_up(lab.run("db restore backup --replace"))
+    lab.give_up(lab.run("db restore backup --replace --yes"))
     mirror.run("db backup --out mirror-backup")  # it has the old blocks, which no node wants back
     (mirror.root / "store").rename(mirror.root / "old-store")
     uploads = sorted(mirror.root.glob("objects/??/*"))

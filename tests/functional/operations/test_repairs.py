@@ -94,7 +94,10 @@ def findings(lab, code=0):
 
 
 def repair(lab, advice, start, **words):
+    """Run an advised command, and answer its question with yes."""
     code, said = follow(advice, start, **words), lab.capsys.readouterr().err
+    if "no terminal" in said:
+        code, said = follow(said.rpartition("next:")[2], start), lab.capsys.readouterr().err
     assert code == 0, said
     return said
 
@@ -185,7 +188,7 @@ def test_a_backup_of_blocks_that_were_given_up_earlier_is_never_advised(lab):
     lab.json("db backup --out next-day")
     with lab.running():
         lab.publish("eeeee")
-    lab.json("db restore next-day --replace")
+    lab.json("db restore next-day --replace --yes")
     assert "db restore BACKUP --replace" in findings(lab)["final blocks"]
     assert lab.json("db restore --abandon-final-blocks --yes")["released_votes"] == 1
 
@@ -224,7 +227,7 @@ def test_a_witness_keeps_its_votes_while_a_restored_node_waits_for_its_peers(lab
     assert (len(loss.votes), "secret" in loss.node) == (1, False)
 
 
-def test_a_vote_that_is_cast_while_the_node_is_asked_is_not_lost(lab):
+def test_a_vote_that_is_cast_while_the_node_is_refused_is_not_lost(lab):
     class VotingMeanwhile(NodeApi):
         async def checkpoints(self, **options):
             answer = await super().checkpoints(**options)
@@ -255,11 +258,11 @@ def test_another_nodes_backup_is_never_advised(lab):
         ("verify", "INTACT"),
         ("stats", "STORED"),
         ("backup --out new", "BACKED UP"),
-        ("restore backup --replace", "RESTORED"),
+        ("restore backup --replace --yes", "RESTORED"),
         ("restore backup --uploads-only", "RESTORED"),
         (f"rollback --to {FINAL}", "ROLLED BACK"),
         ("reindex", "REINDEXED"),
-        ("prune --keep 2", "PRUNED"),
+        ("prune --keep 2 --yes", "PRUNED"),
         ("snapshot export --out chain", "EXPORTED"),
     ],
 )
@@ -325,7 +328,7 @@ def test_a_restore_counts_what_it_drops_and_can_be_undone(lab, capsys, monkeypat
     lab.votes.path.unlink()
     refusal = failure(capsys, "db", "restore", "backup")[1]
     assert refusal.index("--uploads-only") < refusal.index("--replace") < refusal.index(COUNTED)
-    assert run(["db", "restore", "backup", "--replace"]) == 0
+    assert run(["db", "restore", "backup", "--replace", "--yes"]) == 0
     said = capsys.readouterr().err
     assert (COUNTED in said, height(lab), lost_final_block(lab.layout).height) == (True, 2, FINAL)
     lab.json("db backup --out new")
@@ -335,27 +338,27 @@ def test_a_restore_counts_what_it_drops_and_can_be_undone(lab, capsys, monkeypat
 
 
 @pytest.mark.parametrize(
-    "line,piped,is_asked",
+    "line,piped,is_refused",
     [
         ("restore backup --replace", None, True),
-        ("restore backup --replace", "stdout", False),
-        ("restore backup --replace", "stdin", False),
+        ("restore backup --replace", "stdout", True),
+        ("restore backup --replace", "stdin", True),
         ("restore backup --replace --yes", None, False),
         ("restore backup --replace --abandon-final-blocks", None, False),
-        ("reindex --force", None, True),
+        ("reindex --force", None, False),
         ("prune --keep 2", None, True),
         ("prune --keep 2 --yes", None, False),
     ],
 )
-def test_only_a_person_at_a_terminal_is_asked(lab, capsys, monkeypatch, *, line, piped, is_asked):
+def test_only_a_person_at_a_terminal_is_refused(lab, capsys, monkeypatch, *, line, piped, is_refused):
     if "reindex" in line:
         damage(lab, Table.BODIES, 3)
     for name in ("stdin", "stdout", "stderr"):
         monkeypatch.setattr(getattr(sys, name), "isatty", lambda name=name: name != piped)
     monkeypatch.setattr(click, "confirm", lambda *_, **__: False)
     before = lab.data.read_bytes()
-    assert run(["db", *line.split()]) == (5 if is_asked else 0)
-    assert ("warning" in capsys.readouterr().err, lab.data.read_bytes() == before) == (True, is_asked)
+    assert run(["db", *line.split()]) == (5 if is_refused else 0)
+    assert ("warning" in capsys.readouterr().err, lab.data.read_bytes() == before) == (True, is_refused)
 
 
 @pytest.mark.parametrize("way", ["force", "setting", "option"])
@@ -368,7 +371,7 @@ def test_reindex_cuts_below_the_checkpoint_only_with_force_or_a_peer(lab, capsys
         lab.layout.config_file.write_text('peers = ["127.0.0.1:1"]')
     elif way == "option":
         note_start(lab.layout, None, has_peers=True)
-    done = lab.json("db reindex --force" if way == "force" else "db reindex")
+    done = lab.json("db reindex --force" if way == "force" else "db reindex --yes")
     assert (done["height"], Path(done["former_store"], "store/data.mdb").read_bytes()) == (2, before)
     assert (lost_final_block(lab.layout) is None) is (way == "force")
 
@@ -440,7 +443,7 @@ def test_a_lost_upload_comes_back_and_the_chain_stays(lab):
 
 
 def test_prune_counts_the_sets_and_doctor_names_them(lab, capsys):
-    assert run(["db", "prune", "--keep", "2"]) == 0
+    assert run(["db", "prune", "--yes", "--keep", "2"]) == 0
     assert "prove 2 data sets" in capsys.readouterr().err
     advice = findings(lab)["data sets"]
     assert lab.json("outbox list")[0]["batch"] in advice
@@ -460,7 +463,7 @@ def test_only_a_restore_that_brings_tokens_back_names_them(lab, capsys):
     load_or_create_token(lab.layout.api_token_file)
     assert run(["db", "backup", "--out", "newer"]) == run(["node", "token", "drop", "museum"]) == 0
     capsys.readouterr()
-    assert lab.json("db restore newer --replace")["warnings"] == []
+    assert lab.json("db restore newer --replace --yes")["warnings"] == []
     lab.move("new")
     said = " ".join(lab.json("db restore newer")["warnings"])
     assert (": museum;" in said, "api-token" in said) == (True, True)

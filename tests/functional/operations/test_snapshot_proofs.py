@@ -48,7 +48,7 @@ def import_snapshot(tmp_path, *, is_changed, is_pruned=False):
 
     asyncio.run(make_chain())
     if is_pruned:
-        must("db", "prune", "--keep", 1, "--data-dir", server)
+        must("db", "prune", "--yes", "--keep", 1, "--data-dir", server)
     must("db", "snapshot", "export", "--out", file, "--data-dir", server)
     done = must(
         "db", "snapshot", "import", file, "--expect", builder.tip.hash.hex(), "--data-dir", tmp_path / "new"

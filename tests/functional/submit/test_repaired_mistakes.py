@@ -61,7 +61,7 @@ def test_version_after_the_withdrawal_may_attach_the_file_but_a_stranger_may_not
     assert len(output(capsys, "fetch", theirs["link"], "--out", "copy", code=1)["missing_attachments"]) == 3
 
 
-@pytest.mark.parametrize("later", [("retract", "--reason", "a person"), ("erase",)])
+@pytest.mark.parametrize("later", [("retract", "--reason", "a person", "--yes"), ("erase", "--yes")])
 def test_any_other_withdrawal_or_erasure_stops_the_file(capsys, later):
     second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
     output(capsys, "retract", "ours/fake/logo.png", "--keep-attached", "--reason", "a logo", *SIGNED)
@@ -96,7 +96,7 @@ def test_operator_hides_one_attachment_and_shows_it_again(image_node, capsys, da
 def test_plain_withdrawal_of_a_folder_stops_the_files_that_were_kept(capsys):
     second = output(capsys, *CORRECTED, "--replaces", output(capsys, *PUBLISH, "--register", "*")["link"])
     output(capsys, "retract", "ours/real", "--keep-attached", "--reason", "photographs", *SIGNED)
-    command = ("retract", "ours/real", "--reason", "a person", *SIGNED)
+    command = ("retract", "ours/real", "--reason", "a person", "--yes", *SIGNED)
     assert len(output(capsys, *command)["statements"]) == 2
     found = output(capsys, "fetch", second["link"], "--out", "theirs", code=1)
     assert found["missing_attachments"] == ["real/a/0.png", "real/b/0.png"]
@@ -105,7 +105,11 @@ def test_plain_withdrawal_of_a_folder_stops_the_files_that_were_kept(capsys):
 
 @pytest.mark.parametrize(
     "command, lost",
-    [(("retract", "--reason", "x"), 2), (("retract", "--reason", "x", "--record", "1"), 1), (("erase",), 2)],
+    [
+        (("retract", "-y", "--reason", "x"), 2),
+        (("retract", "-y", "--reason", "x", "--record", "1"), 1),
+        (("erase", "-y"), 2),
+    ],
 )
 def test_batch_that_attaches_the_images_of_a_link_is_named(capsys, command, lost):
     photographs = output(capsys, "submit", "--batch", "ours/real", *SIGNED)["link"]

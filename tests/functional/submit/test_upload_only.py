@@ -7,6 +7,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import NodeClient
+from facechain.client.base.errors import RefusedError
 from facechain.client.submitting.uploads import copy_upload
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
@@ -40,7 +41,16 @@ def upload(image_node, capsys):
 
     def command(copy, *options, code=0, data_dir="nobody"):
         height = len(image_node.node.chain.tree.active)
-        arguments = ("submit", "--batch", str(copy), "--upload-only", "--data-dir", data_dir, *options)
+        arguments = (
+            "submit",
+            "--batch",
+            str(copy),
+            "--upload-only",
+            "--data-dir",
+            data_dir,
+            "--yes",
+            *options,
+        )
         result = output(capsys, *arguments, code=code)
         assert (len(image_node.node.chain.tree.active), image_node.waiting()) == (height, [])
         return result
@@ -131,7 +141,7 @@ def test_labels_and_model_return_and_a_copy_without_the_model_is_incomplete(caps
     assert stored() == before
 
 
-@pytest.mark.parametrize("removal", [("erase",), ("retract", "--reason", "blurred")])
+@pytest.mark.parametrize("removal", [("erase", "--yes"), ("retract", "--reason", "blurred", "--yes")])
 def test_second_version_returns_without_its_removed_image(capsys, upload, removal):
     first = publish(capsys, SET, *FOLDER)
     changed = SET | {"ages.csv": b"ann,31\n"}
@@ -195,7 +205,9 @@ def test_python_client_uploads_what_was_kept_back(capsys, data_dir):
     receipt = publish(capsys, SET, *FOLDER, "--no-objects")
     shutil.rmtree(data_dir)
     with NodeClient() as node:
-        (batch,) = node.upload(Path("ours")).batches
+        with pytest.raises(RefusedError, match="yes=True"):
+            node.upload(Path("ours"))
+        (batch,) = node.upload(Path("ours"), yes=True).batches
     assert (batch.link, batch.uploaded, batch.held) == (receipt["link"], 6, 1)
 
 
@@ -234,14 +246,9 @@ def test_new_version_gets_back_the_masks_that_a_stranger_registered_later(capsys
 
 
 @pytest.mark.parametrize("has_outbox", [True, False])
-def test_files_that_were_kept_back_need_a_yes_and_their_list_does_not(
-    capsys, upload, data_dir, monkeypatch, has_outbox
-):
+def test_files_that_were_kept_back_need_a_yes_and_their_list_does_not(capsys, upload, data_dir, has_outbox):
     publish(capsys, SET, *FOLDER, "--no-objects")
     only_list, folder = lose_files(), str(data_dir) if has_outbox else "nobody"
-    monkeypatch.setattr("facechain.cli.common.questions.can_ask", lambda: True)
-    monkeypatch.setattr("facechain.cli.common.questions.confirm", lambda _question: False)
-    monkeypatch.setattr("facechain.cli.common.questions.is_script", lambda: False)
     command = ["submit", "--batch", "ours", "--upload-only", "--data-dir", folder]
     assert (run(command), stored()) == (5, {})
     assert "makes 6 of its files public" in capsys.readouterr().err
@@ -266,9 +273,8 @@ def test_batch_without_a_list_has_nothing_to_upload_with_no_objects(capsys):
     assert (code, "has none" in error, stored()) == (3, True, {})
 
 
-def test_script_is_warned_and_not_asked_also_if_a_sample_is_public(capsys, monkeypatch):
+def test_script_is_refused_also_if_a_sample_is_public(capsys):
     publish(capsys, {"1.png": FACES["ann/2.png"]}, folder="sample")
     publish(capsys, FACES, "--no-objects")
-    monkeypatch.setattr("facechain.cli.common.questions.can_ask", lambda: True)
-    assert run(["submit", "--batch", "ours", "--upload-only", "--data-dir", "nobody"]) == 0
+    assert run(["submit", "--batch", "ours", "--upload-only", "--data-dir", "nobody", "--json"]) == 5
     assert "makes 2 of its files public" in capsys.readouterr().err

@@ -135,7 +135,7 @@ def start_from_snapshot(world, *, at, data):
     changed = {proposal.role for proposal in world.chain(at).proposals.values() if proposal.targets is None}
     if Role.ADMIN in changed:
         world.check("advice-works", "db reindex" in answer.text, answer)
-        world.expect(world.run("db reindex", at, copy.folder), succeeds=True)
+        world.expect(world.run("db reindex --yes", at, copy.folder), succeeds=True)
     copy.start()
     world.check("nodes-agree", copy.tip == at.tip, answer)
     findings(world, copy)
@@ -226,7 +226,7 @@ def prune(world):
     if world.voting_side or not chain.final:
         return False
     with world.lab.stopped():
-        answer = world.run(f"db prune --keep {chain.height - chain.final_height + 1}", world.lab)
+        answer = world.run(f"db prune --yes --keep {chain.height - chain.final_height + 1}", world.lab)
     world.lab.is_pruned = world.expect(answer, succeeds=True)
     check_serving(world, world.lab)
     return True
@@ -236,7 +236,7 @@ def prune(world):
 def reindex(world, *, at):
     before = at.tip
     with at.stopped():
-        answer = world.run("db reindex", at)
+        answer = world.run("db reindex --yes", at)
     world.check("repair-loses-nothing", at.tip == before, answer)
     return world.expect(answer, succeeds=None if at.is_pruned else True)
 

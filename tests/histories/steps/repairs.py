@@ -18,7 +18,8 @@ from support.live_folders import contents_in
 def follow(world, at, line):
     """Run an advised command on a stopped server, which must keep its intact uploads."""
     intact = {digest for path in at.uploads for digest in hashes_of([path]) if digest.hex() == path.name}
-    answer = world.run(line.replace("BACKUP", str(at.backup and at.backup.folder)), at)
+    yes = " --yes" if "--replace" in line or "reindex" in line else ""
+    answer = world.run(line.replace("BACKUP", str(at.backup and at.backup.folder)) + yes, at)
     world.check("repair-loses-nothing", intact <= hashes_of(at.uploads), line, answer)
     at.hidden = at.hidden.after_restore()
     if answer.code == 0 and "--replace" in line:
@@ -95,7 +96,7 @@ def _upload_as_advised(world, at, data, advice):
         data = next(other for other in sharing if not _points_to_another_set(world, at, other, advice))
     for_this_set = advised(advice.partition(data.batch_on(world.chain(at)).hex())[2], "submit --batch")
     line = (for_this_set or advised(advice, "submit --batch")[-1:])[0]
-    return world.run(line.replace("COPY", str(data.folder)), at)
+    return world.run(line.replace("COPY", str(data.folder)) + " --yes", at)
 
 
 def can_damage(world, at, data, image):

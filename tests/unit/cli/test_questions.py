@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from facechain.cli.common.questions import can_ask, confirm
+from facechain.cli.common.questions import can_ask, confirm, require_yes
+from facechain.cli.errors import RefusedError
 
 
 @pytest.fixture
@@ -43,3 +44,11 @@ def test_nothing_is_read_without_a_terminal(keyboard, streams):
     assert not can_ask()
     assert not confirm("Go on?")
     assert sys.stdin.readline() == "y\n"
+
+
+def test_no_terminal_means_no_unless_the_answer_was_given(keyboard):
+    keyboard("y\n", ())
+    require_yes("Go on?", is_waived=True)
+    with pytest.raises(RefusedError, match="no terminal") as refusal:
+        require_yes("Go on?", is_waived=False)
+    assert "--yes" in refusal.value.advice

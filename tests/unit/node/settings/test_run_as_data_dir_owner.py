@@ -199,7 +199,7 @@ def test_maintenance_through_the_link_leaves_nothing_to_hand_over(linked, tmp_pa
     monkeypatch.setattr(run_as_data_dir_owner, "_hand_over", lambda *_: left.extend(of_root(linked)))
     (linked / "store/lock.mdb").unlink()
     maintain(capsys, linked, tmp_path)
-    output(capsys, "db", "prune", "--keep", "2000", "--compact", "--data-dir", str(linked))
+    output(capsys, "db", "prune", "--yes", "--keep", "2000", "--compact", "--data-dir", str(linked))
     assert left == []
 
 
