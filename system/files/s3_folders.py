@@ -120,8 +120,8 @@ class S3Client:
         """A second session, whose requests need not wait when uploads occupy all the connections of the first."""
         self._lock = threading.Lock()
         self._renewed_at = -math.inf
-        self._limited: object = None
-        """The client of botocore whose timeouts have been adjusted."""
+        self._adjusted: object = None
+        """The client of botocore whose timeouts and checks have been adjusted."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return partial(S3Client, waits_out_throttling=self._waits_out_throttling), (self._options,)
@@ -227,7 +227,7 @@ class S3Client:
         while True:
             files, attempt = self._files, attempt + 1
             try:
-                self._limit_timeouts(files.s3)
+                self._adjust(files.s3)
                 return send(files)
             except Exception as error:
                 trouble = trouble_of(error)
@@ -242,13 +242,16 @@ class S3Client:
                 elif not is_broken_answer(error) or attempt >= BROKEN_ANSWERS_MAX:
                     raise
 
-    def _limit_timeouts(self, client: Any) -> None:
-        if client is not self._limited:
+    def _adjust(self, client: Any) -> None:
+        if client is not self._adjusted:
             with self._lock:
                 client.meta.events.register("needs-retry.s3", _stop_after_second_timeout, unique_id=__name__)
                 lengthen = partial(_lengthen_timeout, client.meta.config.read_timeout)
                 client.meta.events.register("before-call.s3.PutObject", lengthen, unique_id=f"{__name__}.put")
-                self._limited = client
+                client.meta.events.register(
+                    "after-call.s3.GetObject", _skip_checksum_of_part, unique_id=f"{__name__}.get"
+                )
+                self._adjusted = client
 
     def _renew(self, refused: object) -> bool:
         """Replace the session whose request was `refused`, and return whether there is a newer one.
@@ -322,6 +325,18 @@ def _stop_after_second_timeout(attempts: int, caught_exception: Exception | None
 def _lengthen_timeout(seconds: float | None, context: dict[str, Any], **_: object) -> None:
     if seconds:
         context["read_timeout"] = UPLOAD_TIMEOUTS * seconds
+
+
+def _skip_checksum_of_part(http_response: Any, parsed: dict[str, Any], **_: object) -> None:
+    """Keep botocore from comparing a part of an object with a checksum, which some providers send for the whole.
+
+    A range that covers the whole object is still checked.
+    """
+    from aiobotocore.response import StreamingBody
+
+    size_bytes = parsed.get("ContentLength")
+    if "ContentRange" in parsed and parsed["ContentRange"].rpartition("/")[2] != str(size_bytes):
+        parsed["Body"] = StreamingBody(http_response.raw, size_bytes)
 
 
 def _download(file: S3Path, size_bytes: int | None, files: Any, *, timeout: float | None = None) -> bytes:

@@ -61,6 +61,8 @@ class FaultyProxy(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Request)
         self.target = target
         self.fault = lambda _request: None
+        self.headers: dict[str, str] = {}
+        """Headers to set in every answer."""
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
 
 
@@ -88,7 +90,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
                 status, headers, content = answer.status, answer.getheaders(), answer.read()
         with contextlib.suppress(OSError):
             self.send_response_only(status)
-            for name, value in headers:
+            kept = [item for item in headers if item[0].lower() not in self.server.headers]
+            for name, value in (*kept, *self.server.headers.items()):
                 if name.lower() not in {"content-length", "transfer-encoding"}:
                     self.send_header(name, value)
             self.send_header("Content-Length", str(len(content)))

@@ -4,6 +4,8 @@ import math
 import re
 import socket
 import threading
+import zlib
+from base64 import b64encode
 from dataclasses import asdict, replace
 from functools import partial
 from types import SimpleNamespace
@@ -298,6 +300,17 @@ def test_a_refused_checksum_names_the_setting_that_helps(proxy, open_files, url,
         ImageStore(url).put(ONE.data)
     monkeypatch.setenv(*CHECKSUM_SETTING.split("="))
     assert ImageStore(url).put(ONE.data) == ONE.file_hash
+
+
+def test_checksum_of_the_whole_object_is_compared_only_with_the_whole_object(proxy, url):
+    client, file = S3Client(), location_of(f"{url}/file")
+    client.write(file, ONE.data)
+    proxy.headers["x-amz-checksum-crc32"] = b64encode(zlib.crc32(ONE.data).to_bytes(4, "big")).decode()
+    assert client.read(file, 16) == ONE.data[:16]
+    assert client.read(file, len(ONE.data) + 1) == ONE.data
+    proxy.headers["x-amz-checksum-crc32"] = b64encode(bytes(4)).decode()
+    with pytest.raises(S3Error):
+        client.read(file, len(ONE.data) + 1)
 
 
 def test_a_silent_server_is_asked_only_twice(proxy, url):
