@@ -394,7 +394,10 @@ def _silent_nodes(network: TrialNetwork, views: Sequence[NodeSnapshot], restart:
 @testnet.command(epilog=examples("facechain testnet down"))
 @dir_option
 def down(*, root: Path) -> None:
-    """Stop all nodes and remove the network's files."""
+    """Stop all nodes and remove the network's files.
+
+    Any keys, seeds and certificates that you made in the network's folder are first moved to a folder beside it.
+    """
     try:
         network = TrialNetwork.open(root)
     except NotFoundError:
@@ -410,7 +413,9 @@ def _take_down(network: TrialNetwork) -> None:
     if done is None:
         say("the network was taken down by another command")
         return
-    killed, is_gone = done
+    killed, kept, is_gone = done
+    if kept is not None:
+        say(f"moved the keys, seeds and certificates that you made to {kept}")
     if killed:
         say(f"killed the nodes that did not stop on SIGTERM: {', '.join(killed)}")
     if is_gone:

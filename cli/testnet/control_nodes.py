@@ -30,6 +30,7 @@ from .node_status import NodeSnapshot
 from .placement_and_partitions import LOOPBACK, environment_of
 from .process import facechain_command, has_exited, send, spawn, uninterrupted
 from .state_file import FolderLock, NetworkRecord, NodeRecord
+from .users_files import move_out_users_files
 
 START_SECONDS: Final = 60.0
 """How long a starting node may take to open its ports."""
@@ -423,17 +424,19 @@ class TrialNetwork:
             child.wait()
         self._change(name, process=None)
 
-    def take_down(self) -> tuple[tuple[str, ...], bool] | None:
+    def take_down(self) -> tuple[tuple[str, ...], Path | None, bool] | None:
         """Stop all nodes and delete their files.
 
-        Return the names of the nodes that needed SIGKILL, and whether the network's folder was deleted.
+        Return the names of the nodes that needed SIGKILL, the folder to which the user's own keys, seeds and
+        certificates were moved, if any, and whether the network's folder was deleted.
+
         Return None if another process has already taken the network down. Concurrent calls wait for each
         other.
         """
         try:
             with self._lock.held():
                 self.reload()
-                return self.stop(), self.remove()
+                return self.stop(), move_out_users_files(self.record), self.remove()
         except NotFoundError:
             for child in self._children.values():  # started after the network was taken down
                 child.kill()

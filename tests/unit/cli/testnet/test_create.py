@@ -14,6 +14,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
+from support.chain import STRANGER
 
 
 def test_the_genesis_names_the_people_of_the_wallet(tmp_path: Path) -> None:
@@ -105,3 +106,24 @@ def test_removing_takes_what_was_made_and_leaves_the_rest(tmp_path: Path) -> Non
     (network.record.root / "my-batch").mkdir()
     assert not network.remove()
     assert [path.name for path in network.record.root.iterdir()] == ["my-batch"]
+
+
+def test_taking_down_an_untouched_network_keeps_nothing(tmp_path: Path) -> None:
+    TrialNetwork.found(tmp_path / "net", count=2, mines=True, miners=2, produces=True).take_down()
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_taking_down_moves_the_users_secrets_beside_the_network(tmp_path: Path) -> None:
+    (tmp_path / "net-kept").mkdir()
+    network = TrialNetwork.found(tmp_path / "net", count=1, mines=True)
+    wallet = network.record.wallet
+    for layout in (wallet, network.record.data_dir("node-1")):
+        Keystore(layout.keys).add("mine", STRANGER, None)
+    for file in (wallet.seeds / "batch.json", wallet.certificate / "key.pem"):
+        file.parent.mkdir()
+        file.touch()
+    _, kept, is_gone = network.take_down()
+    assert is_gone
+    assert kept == tmp_path / "net-kept-2"
+    files = {path.relative_to(kept).as_posix() for path in kept.rglob("*.*")}
+    assert files == {"keys/mine.pem", "node-1/keys/mine.pem", "seeds/batch.json", "certificate/key.pem"}
