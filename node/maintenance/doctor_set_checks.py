@@ -15,7 +15,7 @@ NAMED_IN_A_LINE: Final = 3
 
 _REASONS: Final = {
     "no-room": "there is not enough disk space or quota for it",
-    "oversized": "it contains an image that exceeds this node's size limit",
+    "oversized": "a peer offers an image that is larger than any node accepts",
     "lost": "this node has lost some of its files, or they were uploaded to another node",
     "unavailable": "no peer serves the missing files",
     "no-peer": "no connected peer can serve complete data sets",
@@ -32,7 +32,7 @@ _ADVICE_BY_STATE: Final = {
         "raise uploaded_images_mib or free up disk space; the node always leaves 1 GiB free, and never "
         "deletes files to make room"
     ),
-    "oversized": "raise max_image_mib, and restart the node",
+    "oversized": "add another peer that has the files",
     "waiting": "if this persists, add a peer that has the files, or ask the author to list this node in mirror_peers",
     "no-peer": "add a peer that has the files",
     "pruned": PRUNED_SETS,

@@ -185,7 +185,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "statements-seen": removals.all_statements_are_remembered,
     # the files of sets
     "file-hashes": patched("node.sync.set_download", sha256=removals.Alike),
-    "file-sizes": default("node.settings.config:NodeConfig", max_image_mib=4_096),
+    "file-sizes": patched("node.image_store.storage.mirror_policy", IMAGE_MIB_MAX=4_096),
     "file-turns": patched("node.image_store.exchange.sets.sources", TURN_SECONDS=FOR_EVER),
     # HTTP
     "http-body": limits(MAX_HTTP_BODY_BYTES=HUGE),

@@ -134,7 +134,7 @@ _BY_FILE: Final = {
         "horizon": "test_address_unseen_for_thirty_days_is_ignored",
     },
     "hostile/quick/test_mirror_downloads.py": {
-        "file-sizes": "test_image_above_24_mib_is_not_downloaded",
+        "file-sizes": "test_image_above_64_mib_is_not_downloaded",
         "file-turns": "test_turn_of_a_peer_ends_after_ten_seconds",
     },
     "hostile/quick/test_http.py": {

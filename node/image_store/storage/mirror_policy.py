@@ -8,8 +8,7 @@ from typing import Self
 
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.key_successors import with_successors
-from facechain.node.settings.config import UPLOADED_IMAGES_MIB, NodeConfig
-from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.node.settings.config import IMAGE_MIB_MAX, UPLOADED_IMAGES_MIB, NodeConfig
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,7 +19,8 @@ class MirrorPolicy:
     authors: tuple[bytes, ...] = ()
     """If not empty, a mirror keeps only the sets of these keys and their successors."""
     quota_bytes: int = UPLOADED_IMAGES_MIB << 20
-    image_bytes_max: int = MAX_HTTP_BODY_BYTES
+    image_bytes_max: int = IMAGE_MIB_MAX << 20
+    """The most that any node accepts as an upload. This node's own limit for uploads does not apply to a mirror."""
 
     @classmethod
     def of(cls, config: NodeConfig) -> Self:
@@ -28,7 +28,7 @@ class MirrorPolicy:
             is_mirror=config.mirror,
             authors=tuple(map(bytes.fromhex, config.mirror_authors)),
             quota_bytes=config.uploaded_images_mib << 20,
-            image_bytes_max=config.max_image_mib << 20,
+            image_bytes_max=IMAGE_MIB_MAX << 20,
         )
 
     def kept_authors(self, chain: ChainReader) -> Callable[[bytes], bool]:

@@ -18,6 +18,7 @@ from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.media.dataset.file_list import ListedFile, encode_list
 from facechain.node.image_store.exchange import upkeep
 from facechain.node.image_store.exchange.sets import attempt, serving, set_writer, sources
+from facechain.node.image_store.storage import mirror_policy
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.backup import back_up
@@ -216,14 +217,25 @@ async def test_full_mirror_stops_warns_and_deletes_nothing(lab, authors, start, 
         assert b"late" in kept(library).values()
 
 
-async def test_set_beyond_the_quota_or_the_size_limit_leaves_room_for_others(lab, authors, start):
+async def test_set_beyond_the_quota_or_the_size_limit_leaves_room_for_others(
+    lab, authors, start, monkeypatch
+):
+    monkeypatch.setattr(mirror_policy, "IMAGE_MIB_MAX", 1)
     too_much = await publish(lab, authors, PICTURES[:1], LARGE)
     await authors.mine(lab, oversized := authors.batch(SUBMITTER, [huge := noise_picture(3, side=600)]))
     assert await offer(lab, huge) == 200
     await publish(lab, authors, PICTURES[1:2], TABLE)
-    async with start(lab, uploaded_images_mib=2, max_image_mib=1) as library:
+    async with start(lab, uploaded_images_mib=2) as library:
         await counted(library, 1, (too_much, "no-room"), (oversized, "oversized"))
         assert sum(map(len, kept(library).values())) < CHUNK
+
+
+async def test_mirror_takes_an_image_above_its_own_limit_for_uploads(lab, authors, start):
+    await authors.mine(lab, authors.batch(SUBMITTER, [large := noise_picture(3, side=600)]))
+    assert await offer(lab, large) == 200
+    async with start(lab, max_image_mib=1) as library:
+        await counted(library, 1)
+        assert large.data in kept(library).values()
 
 
 async def test_missing_attachment_is_named_and_a_set_without_uploads_is_not_lost(lab, authors, start):
@@ -544,7 +556,7 @@ async def test_bytes_that_cannot_be_checked_do_not_keep_a_mirror_from_the_lab(
             await peer.send(SetFiles(sizes=((64 << 20).to_bytes(4, "big"),), data=bytes(CHUNK)))
             sent.append(CHUNK)
 
-    async with start(*([lab] if is_lab_named else []), max_image_mib=64) as library:
+    async with start(*([lab] if is_lab_named else [])) as library:
         if not is_lab_named:
             await lab.node.peer_control.add(library.addresses.peer.host, library.addresses.peer.port)
         await counted(library, 0, (batch, "not-uploaded"))

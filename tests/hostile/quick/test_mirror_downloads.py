@@ -23,8 +23,8 @@ def piece_of(size_bytes):
     return SetFiles(sizes=(size_bytes.to_bytes(4, "big"),), data=bytes(MAX_FILE_CHUNK_BYTES))
 
 
-@pytest.mark.parametrize("size_bytes, continues", [(24 << 20, True), ((24 << 20) + 1, False)])
-def test_image_above_24_mib_is_not_downloaded(download, size_bytes, continues):
+@pytest.mark.parametrize("size_bytes, continues", [(64 << 20, True), ((64 << 20) + 1, False)])
+def test_image_above_64_mib_is_not_downloaded(download, size_bytes, continues):
     download.on_reply(download.next_request(), piece_of(size_bytes))
     assert (download.next_request() is not None) == continues
 
