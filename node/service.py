@@ -381,6 +381,7 @@ class Node:
                 trust_lists=self._trust_lists,
                 result_signer=ResultSigner.open(self.config, self._keys.identity),
                 objects=self.config.layout.objects,
+                last_restore_file=self.config.layout.last_restore_file,
                 object_quota_bytes=self.config.uploaded_images_mib * 2**20,
                 object_bytes_max=self.config.max_image_mib * 2**20,
                 images=self.peering.images,

@@ -219,7 +219,7 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 @click.option(
     "--with-keys",
     is_flag=True,
-    help="Also copy the private keys, seeds and everything else that a new server needs. Keep this backup "
+    help="Also copy the seeds, the keys without a passphrase, and everything else that a new server needs. Keep this backup "
     "secret.",
 )
 @maintained_data_dir_option
@@ -228,8 +228,8 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     """Back up a data directory, even while the node is running.
 
     The backup contains a consistent copy of the store, the image files, the list of hidden images, tokens,
-    settings, the outbox and the record of your checkpoint votes. It contains private keys only with
-    --with-keys. The command lists what it copied and what it left out. If it is interrupted, run it again: the
+    settings, the outbox and the record of your checkpoint votes. It also contains the keys that
+    have a passphrase. Seeds and other keys need --with-keys. The command lists what it copied and what it left out. If it is interrupted, run it again: the
     unfinished backup is recognised and replaced.
 
     Uploads that the node has lost are copied from a backup named `latest` or `previous` next to --out, unless
@@ -556,10 +556,9 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
     """Delete the per-image records of old batches to save disk space.
 
     Headers, state, indexes and signed statements are kept. The node can no longer serve the pruned blocks,
-    build proofs from them, or switch to a branch that would replace them. The command first reports how many
-    data sets those blocks contain. If the node has no configured peers, it also asks for confirmation.
+    build proofs from them, or switch to a branch that would replace them. If those blocks contain data sets,
+    the command says how many, and requires confirmation or --yes.
     """
-    from facechain.node.configured_peers import has_configured_peers
     from facechain.node.maintenance.prune import check_not_a_mirror, describe_pruning
     from facechain.node.maintenance.prune import prune as drop
     from facechain.node.settings.config import NodeConfig
@@ -569,7 +568,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
         say(f"note: after pruning, the node can follow reorganisations of at most {keep} blocks")
     if loss := describe_pruning(data_dir.store, keep):
         say_warning(f"{loss}")
-        require_yes("Prune these blocks?", is_waived=yes or has_configured_peers(data_dir, os.environ))
+        require_yes("Continue only if another node has these blocks in full. Prune them?", is_waived=yes)
     with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)
     content = _fields(done, "height", "pruned_below", "blocks", "dropped_bytes", "file_bytes")

@@ -42,7 +42,7 @@ from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.backups.backup import Backup
 from facechain.node.maintenance.backups.loss_plan import backups_near, describe_loss, find_backup
 from facechain.node.maintenance.errors import MaintenanceRefused
-from facechain.node.maintenance.lost_blocks import empty_chain, reading_store, record_of
+from facechain.node.maintenance.lost_blocks import empty_chain, keep_uploads, reading_store, record_of
 from facechain.node.maintenance.open_store import check_mounted, exclusive_access
 from facechain.node.maintenance.stored_chain import StoredChain, chain_in
 from facechain.node.mining.recent_peers import RecentPeers
@@ -133,6 +133,7 @@ def give_up(layout: DataDir, confirm: Confirm | None = None) -> Loss:
                 return replace(loss, notes=_forget_audits(layout, chain)) if loss.is_refused else loss
             _check_backups(layout, loss.block, reader)
             confirm(loss)
+        keep_uploads(layout)
         forget_finality(Outbox.of(layout))
         notes = _forget_audits(layout, chain)
         RecentPeers(layout.root).forget()

@@ -2,13 +2,15 @@
 
 An upload may be the only copy, so deletion is cautious. Its age is measured by the tip's timestamp instead of
 the clock, and a node that is catching up deletes nothing. A file must be unregistered in two consecutive
-sweeps, because during a reorganisation its batch may be neither on the chain nor in the mempool.
+sweeps, because during a reorganisation its batch may be neither on the chain nor in the mempool. After a
+restore, the sweeps pause, so that authors have time to send their lost batches again.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from itertools import cycle
 from typing import Final
 
@@ -23,6 +25,7 @@ log = logging.getLogger(__name__)
 
 DAY_SECONDS: Final = 86_400
 KEPT_SECONDS: Final = 7 * DAY_SECONDS
+KEPT_AFTER_RESTORE_SECONDS: Final = 30 * DAY_SECONDS
 PARTS: Final = 256
 """Number of steps into which the daily search for unregistered uploaded images is divided.
 
@@ -46,6 +49,15 @@ async def sweep_uploads(context: ApiContext, objects: ImageFileStore) -> None:
             log.exception("could not look for uploaded images that are not registered in any batch")
 
 
+def _sweeps_before(context: ApiContext, snapshot: ChainSnapshot) -> float:
+    """Return the Unix time before which an unregistered file must have arrived in order to be deleted."""
+    now_s, restored = snapshot.tip.header.time_ms / 1_000, context.config.last_restore_file
+    # Newer uploads are kept too, because a change of owner makes every file look new.
+    if restored and restored.exists() and now_s < restored.stat().st_mtime + KEPT_AFTER_RESTORE_SECONDS:
+        return -math.inf
+    return now_s - KEPT_SECONDS
+
+
 async def sweep_part(
     context: ApiContext, objects: ImageFileStore, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
@@ -64,7 +76,7 @@ async def sweep_part(
     waiting = [*context.pooled_batches(public=True), *context.pooled_batches(public=False)]
 
     def sweep(snapshot: ChainSnapshot) -> int:
-        old = objects.uploaded_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS, first=first)
+        old = objects.uploaded_before(_sweeps_before(context, snapshot), first=first)
         stray = {digest for digest in old if not snapshot.chain.claims_of_file(digest, limit=1)}
         if not stray:
             return 0
@@ -94,7 +106,7 @@ async def sweep_labels(
 
     def find(snapshot: ChainSnapshot) -> tuple[set[bytes], list[DueDeletion]]:
         chain = snapshot.chain
-        old = held.intersection(attached.written_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS))
+        old = held.intersection(attached.written_before(_sweeps_before(context, snapshot)))
         groups = (parts_of(chain, snapshot.catalogue, batch) for batch in held)
         erased = [DueDeletion.read(chain, parts) for parts in groups if any(map(chain.erasures_of, parts))]
         return {batch for batch in old if chain.place_of(batch) is None}, erased

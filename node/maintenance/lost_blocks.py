@@ -28,7 +28,7 @@ from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
-from facechain.system.files.atomic_write import sync_folder
+from facechain.system.files.atomic_write import Durability, sync_folder, write_file
 from facechain.system.files.synced import make_folders
 
 from .errors import MaintenanceRefused
@@ -143,6 +143,11 @@ def count_dropped(folder: Path, old: Reader, new: Reader) -> DroppedBlocks | Non
         withdrawals=found["withdrawals"],
         unreadable=found["unreadable"],
     )
+
+
+def keep_uploads(layout: DataDir) -> None:
+    """Keep the node from sweeping away the files of lost batches for a while, because they may be the only copy."""
+    write_file(layout.last_restore_file, b"", mode=0o600, durability=Durability.NAME)
 
 
 def keep_former_store(folder: Path) -> Path:

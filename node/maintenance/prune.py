@@ -63,7 +63,7 @@ def check_not_a_mirror(data_dir: DataDir) -> None:
 
 
 def describe_pruning(folder: Path, keep: int) -> str | None:
-    """Return what a node can no longer do once only `keep` blocks are complete, or None if nothing would change."""
+    """Return what a node loses once only `keep` blocks are complete, or None if no data set would lose records."""
     with exclusive_access(folder), reading_store(folder) as reader:
         heights = range(
             max(stored_number(reader, PRUNED_KEY), 1), reader.count(Table.ACTIVE) - max(keep, KEEP_MIN)
@@ -71,7 +71,11 @@ def describe_pruning(folder: Path, keep: int) -> str | None:
         if not heights:
             return None
         check_known_versions(reader, "the store", below=heights.stop)
-        count = len(sets_in(reader, heights))
+        if not any(place.height in heights for place in ChainReader(reader).batch_places()):
+            return None
+        count = max(
+            len(sets_in(reader, heights)), 1
+        )  # a set may have begun in blocks that were pruned before
     return (
         f"after pruning, this node will no longer be able to serve or prove {count:,} "
         f"{'data set' if count == 1 else 'data sets'}, or send the blocks below {heights.stop} to a new "

@@ -129,6 +129,11 @@ class DataDir:
         return self.root / "last-start.json"
 
     @property
+    def last_restore_file(self) -> Path:
+        """An empty file that is written whenever the directory is restored, or abandons final blocks."""
+        return self.root / "last-restore"
+
+    @property
     def final_block_file(self) -> Path:
         """The record of the node's newest final block, by which it notices that its store has lost blocks."""
         return self.root / "final-block.json"

@@ -90,6 +90,8 @@ class ApiConfig:
     """The address that a batch's page shows as the operator's word."""
     downloads_at_once: int = DOWNLOADS_AT_ONCE
     download_portraits_max: int = DOWNLOAD_PORTRAITS_MAX
+    last_restore_file: Path | None = None
+    """The file whose time says when the node was last restored. For a while after that, no uploads are swept away."""
     token: str
     read_token: bool = False
     """Whether clients need an API token even for read-only requests. The health check `/healthz` never needs one."""

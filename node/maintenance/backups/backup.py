@@ -1,7 +1,7 @@
 """Implements `db backup`, which copies a consistent snapshot of the store and the other files.
 
 The node may be running. The backup is itself a data directory, so every `db` command and `node start` work on
-it. It includes private keys only if the operator asks for them. The copy is checked, and is removed if it is
+it. It includes seeds and unprotected keys only on request. The copy is checked, and is removed if it is
 damaged. It is marked as unfinished before the first byte is copied, and as complete after the last byte is on
 disk (see `contents`). During the copy, a running node cannot reuse freed space in its LMDB database, so the
 database file may grow.
@@ -54,8 +54,10 @@ from .non_store_files import (
     files_left_out,
     image_store_of,
     save_files,
+    save_secrets,
     size_of_files,
 )
+from .secrets import protected_files, secrets_missing_from, warn_of_backup
 
 KEYS_WARNING: Final = (
     "keep this backup secret, because it contains private keys and seeds; store any passphrases separately"
@@ -76,7 +78,7 @@ class Backup:
     left_out: tuple[str, ...] = ()
     """Names of the files and folders that were not copied.
 
-    A backup omits logs, private keys unless asked, and unknown files. A restore skips items that already exist.
+    A backup omits logs, unknown files, and unprotected secrets unless asked. A restore skips items that already exist.
     """
     image_store: str | None = None
     """URL of the S3 bucket with the node's uploads, if any. Its contents are not backed up."""
@@ -98,7 +100,7 @@ class Backup:
 
 
 def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_keys: bool = False) -> Backup:
-    """Copy a data directory to the folder `out`. Its private keys and seeds are copied only `with_keys`.
+    """Copy a data directory to the folder `out`. Seeds and keys without a passphrase are copied only `with_keys`.
 
     `out` must be new or empty, or contain only an unfinished backup, which is replaced.
 
@@ -114,6 +116,8 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
     # `reading` switches back to the user with whose rights the data directory is read.
     needed, reading = size + size_of_files(layout.root, with_keys=with_keys), current_access()
     notes = [KEYS_WARNING, *files_named_elsewhere(layout)] if with_keys else []
+    protected = frozenset[Path]() if with_keys else protected_files(layout)
+    has_keys = with_keys or bool(protected)
     with access_to(out)():
         copy = DataDir(root=out)
         _check_target(copy)
@@ -123,18 +127,20 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
             _check_target(copy)  # another backup may have finished there meanwhile
             try:
                 _clear(copy)
-                write_marker(copy.store, BackupMarker(state=BackupState.UNFINISHED, with_keys=with_keys))
-                if with_keys:
+                write_marker(copy.store, BackupMarker(state=BackupState.UNFINISHED, with_keys=has_keys))
+                if has_keys:
                     with suppress(OSError):  # the top of a volume may belong to another user
                         out.chmod(PRIVATE_MODE)
                 require_disk_space(out, needed)
                 progress("copy", 0, size)
-                done = _fill(copy, layout, reading, progress, with_keys=with_keys)
+                done = _fill(copy, layout, reading, progress, with_keys=with_keys, protected=protected)
             except BaseException:
                 _clear(copy)
                 shutil.rmtree(copy.store, ignore_errors=True)
                 raise
-        if with_keys and copy.open_secrets():
+        if not with_keys:
+            notes += warn_of_backup(secrets_missing_from(out, layout))
+        if has_keys and copy.open_secrets():
             notes.append(f"the file system of {out} does not prevent other users from reading the keys")
     if broken_links:
         notes.append(
@@ -196,7 +202,15 @@ def _clear(copy: DataDir) -> None:
             path.unlink(missing_ok=True)
 
 
-def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *, with_keys: bool) -> Backup:
+def _fill(
+    copy: DataDir,
+    layout: DataDir,
+    reading: Access,
+    progress: Progress,
+    *,
+    with_keys: bool,
+    protected: frozenset[Path],
+) -> Backup:
     """Copy the store and the other files, list them, and mark the backup as complete."""
     with reading():
         genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
@@ -210,10 +224,13 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
     sync_folder(copy.store)
     # After the store, so that its batches find their images.
     files = save_files(layout.root, copy.root, reading=reading, with_keys=with_keys)
+    files += save_secrets(layout.root, copy.root, protected, reading=reading)
+    missing = [] if with_keys else secrets_missing_from(copy.root, layout)
+    left_out = files_left_out(layout.root, copy.root, with_keys=with_keys)
     done = replace(
         check_copy(copy),
         files=files,
-        left_out=files_left_out(layout.root, copy.root, with_keys=with_keys),
+        left_out=(*left_out, *(name for name in missing if name.partition("/")[0] not in left_out)),
         image_store=image_store,
     )
     for path in copy.store.iterdir() if with_keys else ():
@@ -226,7 +243,8 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
             image_store,
             progress,
             origin=layout.root,
-            with_keys=with_keys,
+            with_keys=with_keys or bool(protected),
+            secrets_left_out=missing,
             taken=earlier.taken,
             replace_damaged=earlier.replace_damaged,
         )

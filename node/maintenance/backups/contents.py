@@ -16,7 +16,7 @@ import errno
 import hashlib
 import json
 import re
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -78,6 +78,8 @@ class Inspection:
     not_checked: list[str] = field(default_factory=list)
     origins: tuple[str, ...] = ()
     """The paths of the data directory that was backed up, with and without links. Some backups record none."""
+    secrets_left_out: list[str] | None = None
+    """The paths of the data directory's secrets that the backup lacks, if it records them."""
     lost_by_node: list[str] = field(default_factory=list)
     """The paths of the uploads that the node had lost, and that were taken from an earlier backup."""
     saved_damaged: list[str] = field(default_factory=list)
@@ -111,6 +113,7 @@ def finish_backup(
     *,
     origin: Path | None = None,
     with_keys: bool = False,
+    secrets_left_out: Sequence[str] = (),
     taken: Container[str] = (),
     replace_damaged: Callable[[str], bool] = lambda _path: False,
 ) -> list[str]:
@@ -129,7 +132,8 @@ def finish_backup(
             places = (
                 [] if origin is None else list(dict.fromkeys(map(str, (origin.absolute(), origin.resolve()))))
             )
-            print(json.dumps({"format": FORMAT, "image_store": image_store, "data_dirs": places}), file=lines)
+            heading = {"format": FORMAT, "image_store": image_store, "data_dirs": places}
+            print(json.dumps(heading | {"secrets_left_out": list(secrets_left_out)}), file=lines)
             for name in with_progress(names, progress, "list", len(names)):
                 digest, is_taken = _sha256(root / name), name in taken
                 if _is_misnamed(name, digest) and replace_damaged(name):
@@ -206,6 +210,7 @@ def _compare_with_list(found: Inspection, *, hashes: bool, progress: Progress) -
     with (found.root / CONTENTS_NAME).open("rb") as lines:
         heading = parse_json(next(lines))
         image_store, found.origins = heading["image_store"], tuple(heading.get("data_dirs", ()))
+        found.secrets_left_out = heading.get("secrets_left_out")
         for entry in with_progress(map(json.loads, lines), progress, "files", len(unlisted)):
             unlisted.discard(entry["path"])
             if entry.get("lost_by_node"):

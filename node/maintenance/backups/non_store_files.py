@@ -1,7 +1,7 @@
 """Backs up and restores the files of a node's data directory, apart from the chain database (the store).
 
-Only files with known names are copied, since any other file may be a passphrase or show a real face. Private keys
-and seeds are copied only on request. The names of the files left out are reported.
+Only files with known names are copied, since any other file may be a passphrase or show a real face. Seeds and keys
+without a passphrase are copied only on request. The names of the files left out are reported.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import shutil
 import sqlite3
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Collection, Container, Iterator
 from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -115,6 +115,7 @@ _NOT_LISTED: Final = OF_THE_VOLUME | {
     "store",
     "final-block.json",
     "genesis.json",
+    "last-restore",
     "last-start.json",
     "links",
     "node.json",
@@ -190,6 +191,12 @@ def save_files(
     return tuple(copied)
 
 
+def save_secrets(root: Path, backup: Path, files: Collection[Path], *, reading: Access) -> tuple[Copied, ...]:
+    """Copy only these `files` from the data directory's folders of secrets into a backup."""
+    items = (item for item in SECRET_ITEMS if any(file.parent == root / item.name for file in files))
+    return tuple(_copy(item, root / item.name, backup / item.name, reading, only=files) for item in items)
+
+
 def files_left_out(root: Path, backup: Path, *, with_keys: bool = False) -> tuple[str, ...]:
     """Return the names in a data directory that a backup does not hold: private keys, logs and unknown files."""
     known = _NOT_LISTED | {
@@ -197,11 +204,12 @@ def files_left_out(root: Path, backup: Path, *, with_keys: bool = False) -> tupl
         for item in items_of(with_keys=with_keys)
         if not item.is_optional or (backup / item.name).exists()
     }
+    known |= {item.name for item in SECRET_ITEMS if (backup / item.name).exists()}
     others = (path for path in root.iterdir() if path.name not in known and path.exists())
     others = (path for path in others if not path.samefile(backup))
     lists = (DataDir(root=root).bucket_index.name, f"{DataDir(root=root).upload_list.name}-")
     others = (path for path in others if not path.name.startswith(lists) and not path.match("signing-*.lock"))
-    return tuple(sorted(path.name for path in others if _has_files(path)))
+    return tuple(sorted(path.name for path in others if has_files(path)))
 
 
 def image_store_of(layout: DataDir) -> str | None:
@@ -294,7 +302,8 @@ def _leads_back(folder: Path) -> bool:
     )
 
 
-def _has_files(path: Path) -> bool:
+def has_files(path: Path) -> bool:
+    """Return whether there is a file at or below `path`. An unreadable folder may have some."""
     try:
         return next(files_in(path), None) is not None
     except OSError:
@@ -309,6 +318,7 @@ def _copy(
     *,
     in_use: bool = False,
     skip: Container[Path] = (),
+    only: Container[Path] | None = None,
 ) -> Copied:
     """Copy the files in `source` that `target` lacks or has damaged, with their permissions and modification times.
 
@@ -324,6 +334,8 @@ def _copy(
     for file in map(Path, paths):
         copy = target / file.relative_to(source)
         if file in skip or is_temporary(str(file.relative_to(source))):
+            continue
+        if only is not None and file not in only:
             continue
         if copy.exists() and not _repairs(file, copy, reading):
             continue

@@ -26,6 +26,7 @@ from facechain.node.maintenance.lost_blocks import (
     count_dropped,
     describe_former_store,
     keep_former_store,
+    keep_uploads,
     reading_store,
     record_of,
 )
@@ -46,6 +47,7 @@ from .backup import Backup, check_copy
 from .contents import BackupDamage, Inspection, has_keys, inspect_backup
 from .named_files import move_settings
 from .non_store_files import check_links, restore_files, restore_uploads
+from .secrets import warn_of_restore
 
 RESTORING_NAME: Final = "restoring"
 """The name of an empty marker file in the store's folder, which exists while a new server is restored.
@@ -184,6 +186,7 @@ def restore_only_uploads(
             has_uploads = source.objects.is_dir()
         _check_network(source, layout, genesis, reading)
         check_links(layout.root)
+        keep_uploads(layout)
         files = (restore_uploads(backup, layout.root, reading=reading, skip=skip),) if has_uploads else ()
         sync_folder(layout.root)
     warnings = (
@@ -218,6 +221,7 @@ def _put_back(
             )
             with (work / DATA_NAME).open("wb") as copy:
                 shutil.copyfileobj(data, copy)
+            keep_uploads(layout)
             delete_database(layout.catalogue)
             mark_behind(layout.store)  # this also syncs that deletion
             former = keep_former_store(layout.store) if must_keep else None
@@ -230,6 +234,8 @@ def _put_back(
         warnings.insert(0, f"the backup was only partly restored, because {found.describe_faults()}")
     if with_keys:
         warnings += _other_keys(source, layout, reading) + _added_keys(layout, own_keys)
+    if found.secrets_left_out is not None or not with_keys:
+        warnings += warn_of_restore(layout, found.secrets_left_out)
     if former is not None:
         warnings.append(describe_former_store(former))
     return dataclasses.replace(

@@ -93,3 +93,15 @@ def test_an_image_stays_that_is_offered_again_during_a_sweep(offer, tmp_path):
     offer(folder)
     assert folder.remove([STRAY.file_hash], promises=before) == 0
     assert folder.get(STRAY.file_hash) == STRAY.data
+
+
+@pytest.mark.parametrize("days_since_restore, deleted", [(29, 0), (31, 1)])
+async def test_uploads_stay_for_30_days_after_a_restore(tmp_path, monkeypatch, days_since_restore, deleted):
+    write_objects(tmp_path, (STRAY,))
+    (restored := tmp_path / "last-restore").touch()
+    async with serve(objects=tmp_path, last_restore_file=restored) as served:
+        restored_s = served.node.chain.tree.tip.time_ms / 1_000 - days_since_restore * 86_400
+        os.utime(restored, (restored_s, restored_s))
+        let_the_week_end(served, monkeypatch, seconds_from_now=-3_600)
+        suspects = {}
+        assert sum([await sweep(served, suspects) for _ in range(2)]) == deleted

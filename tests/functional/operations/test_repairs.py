@@ -443,8 +443,11 @@ def test_a_lost_upload_comes_back_and_the_chain_stays(lab):
 
 
 def test_prune_counts_the_sets_and_doctor_names_them(lab, capsys):
-    assert run(["db", "prune", "--yes", "--keep", "2"]) == 0
+    lab.layout.config_file.write_text(f'{SETTINGS}peers = ["127.0.0.1:1"]\n')
+    assert run(["db", "prune", "--keep", "2"]) == 5
     assert "prove 2 data sets" in capsys.readouterr().err
+    lab.layout.config_file.write_text(SETTINGS)
+    lab.json("db prune --keep 2 --yes")
     advice = findings(lab)["data sets"]
     assert lab.json("outbox list")[0]["batch"] in advice
     assert "db restore" not in advice, "a backup from before the pruning lacks the later blocks"

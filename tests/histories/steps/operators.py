@@ -226,7 +226,7 @@ def prune(world):
     if world.voting_side or not chain.final:
         return False
     with world.lab.stopped():
-        answer = world.run(f"db prune --yes --keep {chain.height - chain.final_height + 1}", world.lab)
+        answer = world.run(f"db prune --keep {chain.height - chain.final_height + 1} --yes", world.lab)
     world.lab.is_pruned = world.expect(answer, succeeds=True)
     check_serving(world, world.lab)
     return True

@@ -2,6 +2,7 @@
 
 import pytest
 
+from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.settings.config import load_config
@@ -106,3 +107,36 @@ def test_an_unfinished_backup_is_replaced_only_with_its_own_keys(data, backup):
     write_marker(backup / "store", BackupMarker(state=BackupState.UNFINISHED, with_keys=True))
     back_up(data, backup)
     assert not any((backup / name).exists() for name in SECRETS)
+
+
+@pytest.fixture
+def protected(tmp_path):
+    layout = DataDir(root=tmp_path / "protected").create()
+    fill_store(layout.store)
+    Keystore(layout.keys).new("admin", b"open sesame")
+    return layout
+
+
+def test_default_backup_restores_a_key_with_a_passphrase_without_a_warning(protected, tmp_path, capsys):
+    done = back_up(protected, tmp_path / "backup")
+    assert done.warnings == ()
+    new, restored = restore(capsys, done.out)
+    assert (new.keys / "admin.pem").read_bytes() == (protected.keys / "admin.pem").read_bytes()
+    assert "lacks" not in " ".join(restored["warnings"])
+
+
+def test_default_backup_and_its_restore_name_the_secrets_that_they_lack(protected, tmp_path, capsys):
+    Keystore(protected.keys).new("open", None)
+    protected.seeds.mkdir()
+    (protected.seeds / "1f.seed").touch()
+    done = back_up(protected, tmp_path / "backup")
+    assert [path.name for path in done.out.glob("keys/*")] == ["admin.pem"]
+    assert set(done.left_out) == {"keys/open.pem", "seeds"}
+    assert "keys/open.pem, seeds" in done.warnings[0]
+    assert "lacks keys/open.pem, seeds" in restore(capsys, done.out)[1]["warnings"][0]
+    in_place = output(capsys, "db", "restore", str(done.out), "--replace", "--data-dir", str(protected.root))
+    assert in_place["warnings"] == []
+
+
+def test_restore_pauses_the_sweep_of_uploads(backup, capsys):
+    assert restore(capsys, backup)[0].last_restore_file.exists()
