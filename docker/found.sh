@@ -16,7 +16,7 @@ if [ ! -f "$network/genesis.json" ]; then
   facechain key new admin --no-passphrase --data-dir "$network"
   facechain key new producer --no-passphrase --data-dir "$network"
   facechain key new faces --no-passphrase --data-dir "$network"
-  facechain network init --name trial --preset test --protocol 3 --data-dir "$network" \
+  facechain network init --name trial --preset test --data-dir "$network" \
     --admin admin --producer producer --submitter producer --submitter faces --out "$network/genesis.json"
 fi
 if [ ! -f "$network/certificate/chain.pem" ]; then

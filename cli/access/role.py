@@ -23,13 +23,14 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import columns, emit, say
 from facechain.cli.common.path_types import PATH_OR_TEXT
+from facechain.cli.common.questions import can_ask, confirm, yes_option
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.common.trusted_network import trusted_network
-from facechain.cli.errors import ExitCode, UsageError
+from facechain.cli.errors import ExitCode, RefusedError, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.client.auditing.trust.trust_store import TrustStore
 from facechain.client.submitting.confusable_key_names import role_for_name
-from facechain.consensus.base.steps import Command, Step
+from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.system.files.synced import sync_output
 
@@ -37,9 +38,13 @@ from .decisions import checked, submit_all
 from .stolen_key import describe_reinstatement, revoke_stolen, trace
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import Proposal, Proposals, RoleHolding, Roles
+    from facechain.consensus.payloads import RoleProposal
     from facechain.node.settings.data_dir import DataDir
+    from facechain.node.settings.quorum_advice import Concern
 
 ROLE_NAMES = ("admin", "producer", "submitter", "viewer")
 GRANT, REVOKE = "grant", "revoke"
@@ -65,7 +70,7 @@ role.add_command(trace)
 @role.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--grant", "--revoke", "--key", "--wait"],
+        USUAL: ["--grant", "--revoke", "--key", "--wait", "--yes"],
         "Details of the change": ["--name", "--note", "--suspect-since", "--encryption-key"],
         "Node": ["--api", "--timeout", "--passphrase-file"],
     },
@@ -94,6 +99,7 @@ role.add_command(trace)
     help="With --grant producer or submitter: the name that audits and pages show for the key. If the key "
     "is already a producer, the name is attached to a new grant of the submitter role.",
 )
+@yes_option
 @statement_options
 def propose(
     *,
@@ -105,11 +111,13 @@ def propose(
     encryption_key: str | None,
     note: str,
     name: str | None,
+    yes: bool,
     signing: Signing,
 ) -> None:
     """Propose to grant ROLE to SUBJECT, or to revoke it.
 
-    SUBJECT is a public key, or the name of a key on this machine.
+    SUBJECT is a public key, or the name of a key on this machine. A grant that leaves the quorum at half of the
+    administrators or fewer requires confirmation or --yes.
     """
     from facechain.client.administering.role_checks import check_proposal
     from facechain.consensus.payloads import RoleProposal
@@ -143,16 +151,36 @@ def propose(
         encryption_key=None if encryption_key is None else read_hash("--encryption-key", encryption_key),
         note=note,
     )
-    payload, author = checked(payload), signing.open_key()
-    warn_of(signing.ask(partial(check_proposal, payload=payload)))
+    _propose(signing, checked(payload), partial(check_proposal, payload=payload), yes=yes)
+
+
+def _propose(
+    signing: Signing,
+    payload: RoleProposal,
+    check: Callable[[NodeApi], Awaitable[list[Concern]]],
+    *,
+    yes: bool,
+) -> None:
+    """Sign a proposal after the warnings from `check`. One that leaves no majority needs a yes."""
+    from facechain.client.administering.role_checks import lost_majority
+
+    author, warnings = signing.open_key(), signing.ask(check)
+    danger = None if yes else signing.ask(partial(lost_majority, payload=payload))
+    if danger is None or can_ask():
+        warn_of(warnings if danger is None or danger in warnings else [*warnings, danger])
+    if danger is not None and not confirm("Propose this change anyway?"):
+        again = Step("to make this change anyway, ", changed_command({"--yes": None}))
+        steps = (danger.advice, again) if payload.quorum else (again, danger.advice)
+        raise RefusedError(f"nothing was signed, because {danger.text}", advice=Plan(*steps))
     signing.submit("proposal", Kind.ROLE_PROPOSAL, payload, author=author)
 
 
 @role.command(epilog=examples("facechain role quorum 3 --key alice --wait 1"))
 @click.argument("number", type=click.IntRange(min=1, max=MAX_QUORUM))
 @click.option("--note", default="", help="Reason for the change. It is public on the chain.")
+@yes_option
 @statement_options
-def quorum(*, number: int, note: str, signing: Signing) -> None:
+def quorum(*, number: int, note: str, yes: bool, signing: Signing) -> None:
     """Propose changing the quorum to NUMBER administrators.
 
     NUMBER must be more than half of all administrators, and should be low enough that you can afford to lose
@@ -171,9 +199,7 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
         note=note,
         quorum=number,
     )
-    payload, author = checked(payload), signing.open_key()
-    warn_of(signing.ask(partial(check_quorum, proposed=[payload])))
-    signing.submit("proposal", Kind.ROLE_PROPOSAL, payload, author=author)
+    _propose(signing, checked(payload), partial(check_quorum, proposed=[payload]), yes=yes)
 
 
 @role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))

@@ -60,7 +60,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
 
     A quorum of administrators must run the command, and repeat it until it reports that the key is revoked.
     In the JSON output, `revoked` shows whether the key is revoked, and `final` shows whether a checkpoint
-    covers the revocation. The exit code is 0 even while approvals or a block are pending, and 2 if the thief
+    covers the revocation. The exit code is 8 while approvals or a block are missing, and 2 if the thief
     has already rotated to another key.
     """
     from facechain.client.administering.revoking import revoke_stolen_key
@@ -88,7 +88,7 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     _say_what_remains(done)
     if not done.is_outrun:
         signing.await_final(step.statement for _, step in done.steps)
-    return code or (ExitCode.FAILED if done.is_outrun else ExitCode.OK)
+    return code or (ExitCode.FAILED if done.is_outrun else ExitCode.UNVOUCHED)
 
 
 def _report_revoked(signing: Signing, theft: Theft, results: list[tuple[str, Decision]]) -> int:

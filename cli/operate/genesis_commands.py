@@ -25,7 +25,7 @@ from facechain.cli.common.options import (
     key_option,
     passphrase_file_option,
 )
-from facechain.cli.common.output import emit, facts, say, say_warning
+from facechain.cli.common.output import emit, facts, say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
@@ -96,7 +96,7 @@ network.add_command(upgrade)
     epilog=examples(
         "facechain network init --name 'Example Lab' --single-server --public-url https://faces.example.org",
         "facechain network init --name trial --admin alice --producer alice --preset test --out genesis.json",
-        "facechain network init --name faces --protocol 3 --admin alice --admin 6f1c…9a --admin 03ab…71 \\",
+        "facechain network init --name faces --admin alice --admin 6f1c…9a --admin 03ab…71 \\",
         "    --producer miner --reserve-producer reserve --out genesis.json",
     ),
 )
@@ -166,8 +166,7 @@ network.add_command(upgrade)
 @click.option(
     "--protocol",
     type=click.IntRange(min=1, max=3),
-    help="Initial protocol version. Choose 3, unless nodes or auditors still run release 0.5.0 or "
-    "earlier.  [default: 2, or 3 with --single-server]",
+    help="Initial protocol version. Earlier versions cannot undo withdrawals made with a stolen key.  [default: 3]",
 )
 @click.option(
     "--time-ms",
@@ -212,9 +211,9 @@ def init(
     The --reserve-producer key can restart the chain when no other producer is left. Keep that key and its
     passphrase offline.
     """
-    from facechain.node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
+    from facechain.node.settings.network_presets import RECOMMENDED_VERSION
 
-    version = protocol or (RECOMMENDED_VERSION if single_server else DEFAULT_VERSION)
+    version = protocol or RECOMMENDED_VERSION
     draft = partial(
         _draft,
         _GenesisOptions(
@@ -242,11 +241,6 @@ def init(
             document = _sign_and_write(document, out, admins, data_dir, passphrase_file)
             emit(_as_json(document), as_json=as_json, lines=_created_lines(document, out, data_dir))
         _warn_of_quorum(document.genesis)
-    if version < RECOMMENDED_VERSION:
-        say(
-            f"note: --protocol {RECOMMENDED_VERSION} is recommended, because version {version} cannot undo "
-            "withdrawals made with a stolen key"
-        )
 
 
 def _draft(

@@ -41,25 +41,17 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
     """Propose to switch to VERSION at HEIGHT.
 
     Each administrator runs this command with the same version and height. Once a quorum has done so, the new
-    upgrade replaces any previously scheduled one. Proposing the current version counts as a vote to cancel
-    the scheduled upgrade. If none is scheduled, the command reports that there is nothing to do and exits
-    successfully.
+    upgrade replaces any previously scheduled one. If VERSION is already in force, the command does nothing and succeeds.
     """
     from facechain.client.administering.role_checks import check_version
     from facechain.client.base.admin_approval_counts import approvals_of_current_version
 
-    warn_of(check_version(version, height))
-    try:
-        _submit_request(signing, "upgrade request", version=version, height=height)
-    except RefusedError as error:
-        # The node is asked first, because it also counts an upgrade whose votes are not in a block yet.
-        if error.code != "state-conflict":
-            raise
-        approvals = signing.ask(lambda client: approvals_of_current_version(client, version))
-        if approvals is None:
-            raise
-        say(f"note: nothing to do, because version {version} is in force and no upgrade is scheduled")
+    if approvals := signing.ask(lambda client: approvals_of_current_version(client, version)):
+        say(f"note: nothing to do, because version {version} is already in force")
         report_decision(approvals, as_json=signing.as_json)
+        return
+    warn_of(check_version(version, height))
+    _submit_request(signing, "upgrade request", version=version, height=height)
 
 
 @upgrade.command(epilog=examples("facechain network upgrade cancel --key alice --wait 1"))

@@ -60,7 +60,9 @@ async def replacement_advice(
     is_alone = checkpoints.quorum == 1
     # The admin role comes last, so that one checkpoint covers all grants, and the old key can sign all revocations.
     grants = [names.proposal(role, names.new, "--grant", *extras.get(role, ())) for role in others]
-    grants.append(names.proposal(Role.ADMIN.label, names.new, "--grant", wait="final" if is_alone else "1"))
+    grants.append(
+        names.proposal(Role.ADMIN.label, names.new, "--grant", "--yes", wait="final" if is_alone else "1")
+    )
     revocations = [names.proposal(role, names.old, "--revoke") for role in (*others, Role.ADMIN.label)]
     approval = "" if is_alone else Step(", and have a quorum approve each proposal with ", _APPROVE)
     has_own_witness = bool((await client.status()).content.get("witness"))

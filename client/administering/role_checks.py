@@ -19,6 +19,8 @@ from facechain.node.settings.quorum_advice import (
     Concern,
     approve_command,
     lacks_spare_key,
+    minority_concern,
+    quorum_command,
     quorum_concern,
     revoke_stolen_command,
 )
@@ -167,23 +169,9 @@ async def check_quorum(
     The changes are the `proposed` ones, and the open proposals with the ids `approved`, in that order. Decisions
     that are only waiting for a block come before them.
     """
-    proposals = await client.proposals()
-    listed = {
-        item.id: item
-        for item in (*proposals.entries, *proposals.pending)
-        if item.is_open and item.role == Role.ADMIN.label
-    }
-    own = [
-        _Change(item.action.label, item.subject, item.quorum) for item in proposed if item.role is Role.ADMIN
-    ]
-    own += [_Change.of(listed[item]) for item in approved if item in listed]
-    if not own:
+    own, board = await _changes_and_board(client, proposed, approved)
+    if board is None:
         return []
-    checkpoints = await client.checkpoints()
-    board = _Board(checkpoints.administrators, checkpoints.quorum)
-    for item in listed.values():
-        if item.counted >= proposals.quorum and item.id not in approved:
-            board = board.after(_Change.of(item))
     before = board
     for change in own:
         previous, board = board, board.after(change)
@@ -204,6 +192,47 @@ async def check_quorum(
     if found is None or board == before:
         return []
     return [Concern(f"once this change is in force, a quorum of {found.text}", found.advice)]
+
+
+async def _changes_and_board(
+    client: NodeApi, proposed: Collection[RoleProposal], approved: Sequence[bytes]
+) -> tuple[list[_Change], _Board | None]:
+    """Return the changes that concern the administrators and, if there are any, the board to which they will apply."""
+    proposals = await client.proposals()
+    listed = {
+        item.id: item
+        for item in (*proposals.entries, *proposals.pending)
+        if item.is_open and item.role == Role.ADMIN.label
+    }
+    own = [
+        _Change(item.action.label, item.subject, item.quorum) for item in proposed if item.role is Role.ADMIN
+    ]
+    own += [_Change.of(listed[item]) for item in approved if item in listed]
+    if not own:
+        return own, None
+    checkpoints = await client.checkpoints()
+    board = _Board(checkpoints.administrators, checkpoints.quorum)
+    for item in listed.values():
+        if item.counted >= proposals.quorum and item.id not in approved:
+            board = board.after(_Change.of(item))
+    return own, board
+
+
+async def lost_majority(client: NodeApi, payload: RoleProposal) -> Concern | None:
+    """Describe the danger if a proposed grant or quorum leaves the quorum at half of the administrators or fewer."""
+    if payload.action not in {RoleAction.GRANT, RoleAction.QUORUM}:
+        return None
+    changes, board = await _changes_and_board(client, [payload], ())
+    if board is None or payload.subject in board.keys:
+        return None
+    quorum, count = payload.quorum or board.quorum, len(board.after(changes[0]).keys)
+    if 2 * quorum > count:
+        return None
+    if payload.quorum is not None:
+        text = f"a quorum of {quorum} of {count} is not a majority, so the chain will reject it"
+        return Concern(text, Step("propose a majority with ", quorum_command(count // 2 + 1)))
+    found = minority_concern(quorum, count, (await client.upgrades()).block_version)
+    return Concern(f"once this change is in force, a quorum of {found.text}", found.advice)
 
 
 async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal]) -> list[Concern]:

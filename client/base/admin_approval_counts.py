@@ -72,12 +72,12 @@ async def votes_for_checkpoint(client: NodeApi, author: bytes, height: int) -> A
 
 
 async def approvals_of_current_version(client: NodeApi, version: int) -> Approvals | None:
-    """Return a completed decision if this protocol version is in force and no other is scheduled, and otherwise None."""
+    """Return a completed decision if this protocol version is in force, and otherwise None."""
     return _if_current(await client.upgrades(), version)
 
 
 def _if_current(upgrades: Upgrades, version: int) -> Approvals | None:
-    if upgrades.scheduled is None and upgrades.block_version == version:
+    if upgrades.block_version == version:
         return Approvals(count=upgrades.quorum, quorum=upgrades.quorum, in_force=True)
     return None
 
@@ -91,6 +91,8 @@ async def _of_upgrade(
         return _counted({author.hex(), *(request.approvals if request else ())}, upgrades.quorum)
     if upgrades.scheduled == wanted:
         return Approvals(count=upgrades.quorum, quorum=upgrades.quorum, in_force=True)
+    if upgrades.scheduled is not None:
+        return None
     return _if_current(upgrades, payload.version)  # the upgrade was cancelled, or has begun
 
 

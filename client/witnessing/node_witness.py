@@ -26,6 +26,7 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.consensus.payloads import RoleProposal
 from facechain.node.repair_advice import lost_vote
+from facechain.node.settings.config import DEFAULT_WITNESS_DEPTH
 
 from .witness import Witness, WitnessReport
 
@@ -49,7 +50,7 @@ class NodeWitness:
     ) -> None:
         """Prepare to vote with the key of `admin`, and to name the key `publisher` unless the name is empty."""
         self._new_witness = partial(
-            _NamingWitness,
+            _OwnWitness,
             author=replace(admin, outbox=Outbox.of(data_dir).root),
             data_dir=data_dir,
             every=BLOCKS_BETWEEN,
@@ -97,8 +98,8 @@ class NodeWitness:
         _log.log(level, "%s: %s", report.state, report.text)
 
 
-class _NamingWitness(Witness):
-    """A witness that first proposes a name for a key, once its node has the whole chain."""
+class _OwnWitness(Witness):
+    """A node's own witness. It first proposes a name for a key, once the node has the whole chain."""
 
     def __init__(self, client: NodeApi, *, naming: tuple[bytes, str] | None, **options: Any) -> None:
         super().__init__(client, **options)
@@ -111,6 +112,14 @@ class _NamingWitness(Witness):
                 await _propose_name(self._client, self._author, *self._naming)
                 self._naming = None
         await super().cast_due_votes()
+
+    async def _required_depth(self) -> int:
+        """Vote at once only while no other key could mine a block that replaces the newest one."""
+        if self._depth:
+            return self._depth
+        roles = (await self._client.roles()).entries
+        producers = sum(entry.held and entry.role == Role.PRODUCER.label for entry in roles)
+        return DEFAULT_WITNESS_DEPTH if producers > 1 else 0
 
 
 async def _propose_name(client: NodeApi, admin: Author, key: bytes, name: str) -> None:

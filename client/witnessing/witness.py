@@ -129,8 +129,8 @@ class Witness:
             self._signers[status.network_id] = CheckpointSigner.of(
                 self._data_dir, self._author.key, status.network_id
             )
-        refusal = None
-        for height in checkpoint_status.due(key, every=self._every, depth=self._depth):
+        refusal, depth = None, await self._required_depth()
+        for height in checkpoint_status.due(key, every=self._every, depth=depth):
             try:
                 await self._signers[status.network_id].vouch(self._client, height)
                 refusal = None
@@ -139,17 +139,21 @@ class Witness:
         if refusal is not None:
             height, reason = refusal
             return self._report("refused", reason.diagnostics(), height=height, cause=reason.without_advice())
-        return self._report_progress(checkpoint_status, key)
+        return self._report_progress(checkpoint_status, key, depth)
 
-    def _report_progress(self, checkpoint_status: Checkpoints, key: bytes) -> None:
+    async def _required_depth(self) -> int:
+        """Return how many blocks must now follow a block before it gets a vote."""
+        return self._depth
+
+    def _report_progress(self, checkpoint_status: Checkpoints, key: bytes, depth: int) -> None:
         """Report the block that the administrator `key` last voted to make final, and the block to vote for next."""
-        following, tip = checkpoint_status.next_due(every=self._every, depth=self._depth)
-        deepest = checkpoint_status.height - self._depth
+        following, tip = checkpoint_status.next_due(every=self._every, depth=depth)
+        deepest = checkpoint_status.height - depth
         sooner = [at for at in checkpoint_status.registration_heights() if deepest < at < following]
         if sooner and sooner[0] in checkpoint_status.registrations:
-            following, tip = sooner[0], sooner[0] + self._depth
+            following, tip = sooner[0], sooner[0] + depth
         if removals := [at for at in checkpoint_status.removals if deepest < at < following]:
-            following, tip = min(removals), min(removals) + self._depth
+            following, tip = min(removals), min(removals) + depth
         plan = f"next vote: block {following}, once the tip reaches {tip}"
         mine = next((block for block in checkpoint_status.blocks.values() if key in block.approvals), None)
         if mine is None:

@@ -35,7 +35,7 @@ class ExitCode(IntEnum):
     The image, its model or its training data was withdrawn, or its author's key was reported as compromised.
     """
     UNVOUCHED = 8
-    """The audit is inconclusive.
+    """The audit is inconclusive, or a stolen key is not revoked yet.
 
     Either the proof could not be confirmed to come from the real chain, or the node that was asked may not
     know all registrations.

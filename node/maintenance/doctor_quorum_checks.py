@@ -94,13 +94,6 @@ def examine_mining(
             f"key {config.mining_key} does not have the producer role on this node's chain, so the node cannot mine",
             mining_role_advice(key),
         )
-    if config.witness_key is not None and config.witness_depth == 0 and len(producers) > 1:
-        yield warning(
-            "witness depth",
-            f"witness_depth = 0 with {len(producers)} producers, so the witness may vote for a block that "
-            "is later replaced by another producer's",
-            "remove the witness_depth line from config.toml and restart the node",
-        )
 
 
 def examine_splits(

@@ -78,6 +78,7 @@ COMMENT_COLUMNS: Final = 98
 WORKERS_MAX: Final = 1024
 CONNECTIONS_MAX: Final = 10_000
 HEIGHT_MAX: Final = 2**63 - 1
+DEFAULT_WITNESS_DEPTH: Final = 6
 IMAGE_MIB_MAX: Final = 64
 """The highest allowed value of the setting `max_image_mib`. Clients refuse to download larger images."""
 UPLOADED_IMAGES_MIB: Final = 2**20
@@ -247,7 +248,7 @@ class NodeConfig:
     max_image_mib: int = _setting(
         MAX_HTTP_BODY_BYTES >> 20,
         whole(1, IMAGE_MIB_MAX),
-        "the maximum size of an uploaded or mirrored image, in MiB",
+        "the maximum size of an uploaded image, in MiB",
     )
     image_store: str = _setting(
         "",
@@ -298,9 +299,10 @@ class NodeConfig:
         "anyone who compromises the server also gets that key",
     )
     witness_depth: int = _setting(
-        6,
+        DEFAULT_WITNESS_DEPTH,
         whole(0, HEIGHT_MAX),
-        "how many blocks must follow a block before `witness_key` votes for it; lower it only if a single producer mines",
+        "how many blocks must follow a block before `witness_key` votes for it; 0 counts as the default while "
+        "more than one key may mine",
     )
     author_name: str = _setting(
         "",

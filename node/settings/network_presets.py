@@ -14,15 +14,12 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.params import Params, Retarget, check_params
 from facechain.consensus.proof_of_work import bits_to_target
 from facechain.consensus.retarget import fixed_bits
-from facechain.consensus.upgrade import SECOND_VERSION, THIRD_VERSION, has_v2_rules
+from facechain.consensus.upgrade import THIRD_VERSION, has_v2_rules
 
 STANDARD: Final = "standard"
 
-DEFAULT_VERSION: Final = SECOND_VERSION
-"""The protocol version with which a new network starts by default."""
-
 RECOMMENDED_VERSION: Final = THIRD_VERSION
-"""The version that commands recommend. It is not the default, because releases up to 0.5.0 cannot join it."""
+"""The protocol version with which a new network starts by default, and which commands recommend to older ones."""
 
 SHARED_PRODUCERS_MIN: Final = 3
 """From this many block producers on, the standard preset limits each producer's share of the recent blocks."""

@@ -18,7 +18,7 @@ from .network_presets import RECOMMENDED_VERSION
 
 ADD_ADMINISTRATOR: Final = Step(
     "add an administrator with ",
-    Command("facechain role propose admin NEW_KEY --grant --key ADMIN --wait 1"),
+    Command("facechain role propose admin NEW_KEY --grant --yes --key ADMIN --wait 1"),
     kind=StepKind.GRANTS_ROLE,
 )
 UPGRADE: Final = Command(
@@ -69,18 +69,23 @@ def quorum_concern(quorum: int, administrators: int, version: int) -> Concern | 
     """
     majority, share = administrators // 2 + 1, f"{quorum} of {administrators}"
     if quorum < majority:
-        return Concern(
-            f"{share} is not a majority, so administrators who lose contact with each other can make "
-            "conflicting blocks final",
-            _minority_advice(quorum, administrators, version),
-        )
+        return minority_concern(quorum, administrators, version)
     if not lacks_spare_key(quorum, administrators):
         return None
     can_lower = majority < administrators and has_v2_rules(version)
     return Concern(
         f"{share} leaves no key to spare, so losing one key would permanently prevent any further "
         "role grants and checkpoints",
-        Step("lower the quorum with ", _quorum_command(majority)) if can_lower else ADD_ADMINISTRATOR,
+        Step("lower the quorum with ", quorum_command(majority)) if can_lower else ADD_ADMINISTRATOR,
+    )
+
+
+def minority_concern(quorum: int, administrators: int, version: int) -> Concern:
+    """Return the danger of a quorum that is no majority, and the steps that end with one."""
+    return Concern(
+        f"{quorum} of {administrators} is not a majority, so administrators who lose contact with each other can "
+        "make conflicting blocks final",
+        _minority_advice(quorum, administrators, version),
     )
 
 
@@ -103,8 +108,9 @@ def _minority_advice(quorum: int, administrators: int, version: int) -> Plan:
     if not has_v2_rules(version):
         steps.append(Step(condition, "upgrade from protocol version 1 with ", UPGRADE))
         condition = "then "
-    return Plan(*steps, Step(condition, "raise the quorum with ", _quorum_command(majority)))
+    return Plan(*steps, Step(condition, "raise the quorum with ", quorum_command(majority)))
 
 
-def _quorum_command(quorum: int) -> Command:
+def quorum_command(quorum: int) -> Command:
+    """Return the command with which an administrator proposes a new quorum."""
     return Command(f"facechain role quorum {quorum} --key ADMIN --wait 1")

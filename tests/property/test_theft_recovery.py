@@ -122,7 +122,7 @@ def recover(net, thief, version, since):
         net.upgrade(2)
     for name in ("alice", "bob") * 2:
         thief.interfere()
-        done = net.json(f"role revoke-stolen {stolen} --key {name} --wait 1")
+        done = net.step(f"role revoke-stolen {stolen} --key {name} --wait 1")
         assert done["revoked"] is not bool(net.get(f"accounts/{thief.key.public.hex()}")["roles"])
         thief.interfere()
         net.node.seal()

@@ -38,6 +38,16 @@ class Governance:
     def json(self, line, code=0):
         return output(self.capsys, *line.split(), code=code)
 
+    def step(self, line):
+        """Return a command's JSON. Its exit code must be 8 if it leaves a stolen key unrevoked, and otherwise 0."""
+        self.capsys.readouterr()
+        code = run([*line.split(), "--json"])
+        printed = self.capsys.readouterr()
+        assert code in {0, 8}, printed.err
+        answer = json.loads(printed.out)
+        assert code == (0 if answer.get("revoked", True) else 8)
+        return answer
+
     def page(self, path):
         with urllib.request.urlopen(f"{self.node.url.rstrip('/')}/{path}") as answer:
             return answer.read().decode(errors="replace")
@@ -62,7 +72,7 @@ class Governance:
 
     def decide(self, line):
         """Let Alice run a command that proposes, and Bob approve. Return the proposals' ids."""
-        proposed = self.json(f"{line} --key alice --wait 1")
+        proposed = self.step(f"{line} --key alice --wait 1")
         ids = [item["id"] for item in proposed.get("decisions", [proposed])]
         if ids:
             self.json(f"role approve {' '.join(ids)} --key bob --wait 1")

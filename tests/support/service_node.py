@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from facechain.consensus.params import Retarget
+from facechain.consensus.upgrade import SECOND_VERSION
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
-from facechain.node.settings.network_presets import DEFAULT_VERSION
 from support.chain import PRODUCER, SUBMITTER, make_genesis
 from support.marking import signer_files
 from support.node_processes import NodeProcess, WarmNodeProcess
@@ -22,7 +22,7 @@ def service_node(folder: Path, *, spacing_ms: int) -> tuple[NodeProcess, dict[st
     """Return a node that is not started yet. It mines a statement at once, and an empty block about every `spacing_ms`."""
     genesis = make_genesis(
         time_ms=time.time_ns() // 1_000_000,
-        version=DEFAULT_VERSION,
+        version=SECOND_VERSION,
         retarget=Retarget.FIXED,
         fixed_digits=1,
         spacing_ms=spacing_ms,

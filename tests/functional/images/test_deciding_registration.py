@@ -71,7 +71,7 @@ def retract(net, target, key="lab"):
 
 def agree(net, line):
     for name in net.quorum:
-        net.json(f"{line} --key {name} --wait 1")
+        net.step(f"{line} --key {name} --wait 1")
 
 
 def recover_from_theft(net):

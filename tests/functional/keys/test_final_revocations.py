@@ -60,7 +60,7 @@ def test_the_printed_checkpoint_makes_a_revocation_final(net, has_ended):
         net.decide(f"role propose submitter {LAB.public.hex()} --revoke")
         net.checkpoint()
     line = f"role revoke-stolen {LAB.public.hex()} --suspect-since 1 --wait 1 --key"
-    assert net.json(f"{line} alice")["final"] is False
+    assert net.step(f"{line} alice")["final"] is False
     code, text = net.run(f"{line} bob")
     (command,) = re.findall(r"facechain (checkpoint create .*)`", text)
     assert (code, command) == (0, f"checkpoint create {net.height} --key ADMIN --wait 1")

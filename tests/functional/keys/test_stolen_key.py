@@ -94,7 +94,7 @@ def test_revocation_reaches_every_role_of_every_successor(start, version, monkey
     text = net.run("role trace carol --suspect-since 1")[1]
     assert (text.count("STILL HELD"), text.count(forged.id.hex()), text.count("key-rotate")) == (2, 1, 2)
     for name in ("alice", "alice", "bob"):
-        decisions = net.json(f"role revoke-stolen carol --suspect-since 1 --key {name} --wait 1")["decisions"]
+        decisions = net.step(f"role revoke-stolen carol --suspect-since 1 --key {name} --wait 1")["decisions"]
         assert [item["in_force"] for item in decisions] == [name == "bob"] * 6
     assert len(net.get("proposals")["proposals"]) == 6
     assert net.decide("role revoke-stolen carol --suspect-since 1") == []
@@ -108,10 +108,10 @@ def test_revocation_follows_a_rotation_in_the_mempool(start, version):
     RotatingThief(net, LAB, [NEW]).queue_rotation()
     assert net.json("role trace lab --suspect-since 1")["pending_keys"] == [NEW.public.hex()]
     for _ in range(2):
-        assert not net.json("role revoke-stolen lab --suspect-since 1 --key alice")["revoked"]
+        assert not net.step("role revoke-stolen lab --suspect-since 1 --key alice")["revoked"]
     assert len(net.get("proposals")["pending"]) == 2
     net.node.seal()
-    assert net.json("role revoke-stolen lab --suspect-since 1 --key alice")["revoked"]
+    assert net.step("role revoke-stolen lab --suspect-since 1 --key alice")["revoked"]
     assert not net.get(f"accounts/{NEW.public.hex()}")["roles"]
 
 
@@ -156,7 +156,7 @@ def test_proposals_of_a_thief_are_marked_and_refused(start, monkeypatch, version
             code, text = net.run(f"role approve {proposal} --key bob")
             assert (code, "--force" in text) == (5, True)
         if name:
-            net.json(f"role revoke-stolen carol --suspect-since {since} --key {name} --wait 1")
+            net.step(f"role revoke-stolen carol --suspect-since {since} --key {name} --wait 1")
     assert "revoked as stolen" in net.page("network")
     assert rows[honest].endswith("0 of 2")
     assert not net.run(f"role approve {honest} --key bob")[0]
@@ -168,16 +168,16 @@ def test_proposals_of_a_thief_are_marked_and_refused(start, monkeypatch, version
 def test_flood_of_proposals_hides_neither_the_revocation_nor_the_thief(start, monkeypatch):
     monkeypatch.setattr(proposals, "PROPOSALS_MAX", 2)
     net = start(version=3)
-    net.json("role revoke-stolen carol --suspect-since 1 --key alice --wait 1")
+    net.step("role revoke-stolen carol --suspect-since 1 --key alice --wait 1")
     flood = [net.put(CAROL, grant(Role.ADMIN, key)).id.hex() for key in keys(3, start=920)]
     assert flood[0] not in net.run("role list")[1]
     assert net.run(f"role approve {flood[0]} --key bob")[0] == 5
-    assert net.json("role revoke-stolen carol --suspect-since 1 --key bob --wait 1")["revoked"]
+    assert net.step("role revoke-stolen carol --suspect-since 1 --key bob --wait 1")["revoked"]
 
 
 def test_owner_reports_the_stolen_key_with_that_key(start):
     net = start(version=3)
-    (step,) = net.json("role revoke-stolen carol --suspect-since 1 --key carol --wait 1")["decisions"]
+    (step,) = net.step("role revoke-stolen carol --suspect-since 1 --key carol --wait 1")["decisions"]
     assert net.json(f"role approve {step['id']} --key bob --wait 1")["in_force"]
 
 
@@ -201,7 +201,7 @@ def test_doctor_never_asks_to_restore_a_stolen_administrator(start):
     net = start(version=3, administrators=(ALICE, BOB))
     net.put(BOB, RoleApproval(proposal=net.put(ALICE, grant(Role.ADMIN, CAROL)).id))
     for name in ("alice", "carol"):
-        net.json(f"role revoke-stolen bob --suspect-since 1 --key {name} --wait 1")
+        net.step(f"role revoke-stolen bob --suspect-since 1 --key {name} --wait 1")
     net.checkpoint(ALICE, CAROL)
     assert "must not get its role back" in doctor(net)["proofs"].advice
 
@@ -324,7 +324,7 @@ def test_former_key_repairs_proofs_after_a_sole_administrator_rotated(start):
     net.register(LAB, 1)
     net.checkpoint(NEW)
     assert "regain the admin role and run `facechain checkpoint create 1" in doctor(net)["proofs"].advice
-    net.json("role propose --grant admin alice --key new")
+    net.json("role propose --grant admin alice --yes --key new")
     net.json("checkpoint create 1 --key alice")
     assert net.audit_and_verify("1.png") == VERIFIED
 

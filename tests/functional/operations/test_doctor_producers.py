@@ -42,9 +42,7 @@ def test_mining_key_without_the_role_and_hasty_witness_are_named(data_dir, capsy
     def advice_by_name():
         run(["doctor", "--json"])
         found = json.loads(capsys.readouterr().out)
-        return {
-            item["name"]: item["cure"] for item in found if item["name"] in {"mining role", "witness depth"}
-        }
+        return {item["name"]: item["cure"] for item in found if item["name"] == "mining role"}
 
     for name in ("LISTEN", "API"):
         monkeypatch.setenv(f"FACECHAIN_NODE_{name}", ANY_PORT)
@@ -53,11 +51,10 @@ def test_mining_key_without_the_role_and_hasty_witness_are_named(data_dir, capsy
     )
     config, settings = data_dir / "config.toml", 'mine = true\nwitness_key = "sam"\n'
     with WarmNodeProcess(data_dir, data_dir / "genesis.json") as node:
-        config.write_text(f'{settings}mining_key = "stranger"\nwitness_depth = 0\n')
+        config.write_text(f'{settings}mining_key = "stranger"\n')
         running = advice_by_name()
         assert node.end() == 0
     assert advice_by_name() == running
     assert f"role propose producer {STRANGER.public.hex()} --grant" in running["mining role"]
-    assert "witness_depth" in running["witness depth"]
     config.write_text(f'{settings}mining_key = "sam"\n')
     assert advice_by_name() == {}

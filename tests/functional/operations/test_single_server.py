@@ -156,7 +156,28 @@ def test_the_node_makes_batches_final_under_its_name_also_after_a_restart_and_a_
     settings = lab / "config.toml"
     settings.write_text(settings.read_text().replace('"publisher"', '"second"'))
     with node_of(lab) as node:
+        monkeypatch.setenv("FACECHAIN_API", node.api)
+        output(
+            capsys, "role", "propose", "producer", "publisher", "--revoke", "--key", "admin", "--wait", "1"
+        )
         assert publish(capsys, monkeypatch, node, 3) == "Example Lab 2027"
+
+
+def test_the_witness_waits_for_six_blocks_only_while_a_second_key_may_mine(lab, capsys, monkeypatch):
+    def change(action):
+        output(capsys, "role", "propose", "producer", "partner", action, "--key", "admin", "--wait", "1")
+
+    def planned_depth():
+        plan = re.search(r"block (\d+), once the tip reaches (\d+)", node.status().content["witness"]["text"])
+        return plan and int(plan[2]) - int(plan[1])
+
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    Keystore(lab / "keys").new("partner", None)
+    with node_of(lab) as node:
+        monkeypatch.setenv("FACECHAIN_API", node.api)
+        for action, depth in (("--grant", 6), ("--revoke", 0)):
+            change(action)
+            wait_until(lambda depth=depth: planned_depth() == depth, seconds=SECONDS, what=f"depth {depth}")
 
 
 def test_a_key_without_the_role_producer_is_not_named(lab, capsys, monkeypatch):

@@ -22,6 +22,15 @@ def agree(world, at, line, *, succeeds=True):
     return bool(quorum) and all(world.sign(line, key, at, succeeds=succeeds).code == 0 for key in quorum)
 
 
+def revoke_stolen(world, at, key, since):
+    """Let each administrator of a quorum revoke a stolen key. Only a command that completes that may succeed."""
+    quorum, line = quorum_at(world, at), f"role revoke-stolen {key} --suspect-since {since}"
+    for name in quorum:
+        answer = world.sign(line, name, at, succeeds=None)
+        world.check("act-takes-effect", answer.code == (0 if answer.json.get("revoked") else 8), answer)
+    return bool(quorum) and answer.code in {0, 8}
+
+
 def decide(world, at, line):
     """Let one administrator propose, and the others approve."""
     quorum = quorum_at(world, at)
@@ -74,7 +83,7 @@ def replace_key(world, *, at, holder):
     role, old = "admin" if holder == "admin" else "producer", world.keys_of(holder, at)[0]
     if not quorum_at(world, at) or not (new := world.new_key(holder)):
         return False
-    for key, action in ((new, "--grant"), (old, "--revoke")):
+    for key, action in ((new, "--grant --yes" if role == "admin" else "--grant"), (old, "--revoke")):
         former = world.keys_of("admin", at)
         if not decide(world, at, f"role propose {role} {KEYS[key].public.hex()} {action}"):
             return False
@@ -94,7 +103,7 @@ def recover_from_theft(world, *, at, data):
         return False
     if not quorum_at(world, at) or not (new := world.new_key(data.author)):
         return False
-    is_revoked = agree(world, at, f"role revoke-stolen {claim.author.hex()} --suspect-since {claim.height}")
+    is_revoked = revoke_stolen(world, at, claim.author.hex(), claim.height)
     world.check("act-takes-effect", world.chain(at).is_disputed(claim), world.last_answer)
     return is_revoked and decide(world, at, f"role propose submitter {KEYS[new].public.hex()} --grant")
 
@@ -120,7 +129,7 @@ def undo_thiefs_withdrawal(world, *, at, data, image):
     if not (chain := withdraw_images(world, at=at, data=data, image=image, count=1, signer="author")):
         return False
     key, since, new = claim.author.hex(), f"--suspect-since {chain.height}", world.new_key(data.author)
-    if not agree(world, at, f"role revoke-stolen {key} {since}"):
+    if not revoke_stolen(world, at, key, chain.height):
         return False
     agree(world, at, f"reinstate --withdrawn-by {key} {since}")
     world.check("advice-works", world.chain(at).result(claim.pixels) == "verified", world.last_answer)

@@ -225,7 +225,8 @@ class World:
         self._note(at.waiting)
         if any(item.kind is Kind.KEY_ROTATE for item in before):
             succeeds = None  # the model has no mempool
-        if self.expect(answer, succeeds=succeeds):
+        # Exit code 8 says that a revocation was signed, and needs more approvals or a block.
+        if self.expect(answer, succeeds=succeeds) or answer.code == 8:
             self.acknowledge(at, home, before)
         if mines and at.waiting:
             self.mine(at)

@@ -12,7 +12,7 @@ from facechain.consensus.base.signing import Purpose
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, Role, RoleAction, StageType
 from facechain.consensus.params import _RANGES, _WIDTHS
 from facechain.media.pixels import frames, full_depth_frame, limits, open_image, pixel_hashing
-from facechain.node.settings.network_presets import DEFAULT_VERSION, STANDARD, new_network_params
+from facechain.node.settings.network_presets import RECOMMENDED_VERSION, STANDARD, new_network_params
 
 PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text(encoding="utf-8")
 
@@ -96,7 +96,7 @@ def test_header_layout() -> None:
 
 def test_parameters() -> None:
     rows = tables("Genesis and parameters")[0]
-    chosen = new_network_params(STANDARD, administrators=1, producers=1, version=DEFAULT_VERSION)
+    chosen = new_network_params(STANDARD, administrators=1, producers=1, version=RECOMMENDED_VERSION)
     expected = []
     for name, width in _WIDTHS.items():
         least, most = _RANGES.get(name, ("-", "-"))

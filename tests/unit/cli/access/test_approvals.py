@@ -86,4 +86,3 @@ def test_a_quorum_that_one_lost_key_ends_gets_a_warning(capsys: Capture, options
     assert run(f"network init --name n --producer carol --dry-run --admin alice {options}".split()) == 0
     said = capsys.readouterr().err
     assert said.startswith(f"warning: the quorum is {warning},") if warning else "warning" not in said
-    assert "--protocol 3 is recommended" in said

@@ -26,7 +26,7 @@ def follow(net, command, **placeholders):
     """Run a command that must succeed, and return what it printed."""
     code = run([placeholders.get(word, word) for word in shlex.split(command)[1:]])
     text = "".join(net.capsys.readouterr())
-    assert code == 0, text
+    assert code == (8 if "NOT FINISHED" in text else 0), text
     return text
 
 

@@ -46,7 +46,7 @@ def decide(network, command, *voters, **names):
 
 def test_first_advice_after_granting_a_lost_keys_successor_ends_at_two_of_three(start):
     network = start()
-    proposed, approved = decide(network, "role propose admin new --grant --key ADMIN", "alice", "bob")
+    proposed, approved = decide(network, "role propose admin new --grant --yes --key ADMIN", "alice", "bob")
     (finding,) = quorum_findings(network)
     assert commands(proposed) == commands(approved) == commands(finding.advice)
     told = decide(network, commands(approved)[0], "alice", "bob", OLD_KEY="carol")
@@ -56,7 +56,7 @@ def test_first_advice_after_granting_a_lost_keys_successor_ends_at_two_of_three(
 
 def test_raising_the_quorum_before_revoking_a_lost_key_also_ends_at_two_of_three(start):
     network, voters = start(), ("alice", "bob", "new")
-    granted = decide(network, "role propose admin new --grant --key ADMIN", "alice", "bob")
+    granted = decide(network, "role propose admin new --grant --yes --key ADMIN", "alice", "bob")
     assert "warning" not in "".join(decide(network, commands(granted[1])[1], "alice", "bob"))
     assert share(network) == "3 of 4"
     told = decide(network, "role propose admin carol --revoke --key ADMIN", *voters)
@@ -82,7 +82,7 @@ def test_change_without_a_spare_key_is_warned_of_before_it_is_signed(start, monk
         return say(*arguments, **options)
 
     monkeypatch.setattr(Author, "say", signing)
-    assert network.run(f"{line} --key alice")[0] == 0
+    assert network.run(f"{line} --key alice")[0] == (8 if "stolen" in line else 0)
     assert "leaves no key to spare" in before[0]
     (add,) = commands(before[0])
     decide(network, add, "alice", "bob", NEW_KEY="new")
@@ -93,7 +93,7 @@ def test_approving_a_higher_quorum_before_the_grant_warns(start):
     network = start()
     ids = [
         network.json(f"role {change} --key alice")["id"]
-        for change in ("quorum 3", "propose admin new --grant")
+        for change in ("quorum 3", "propose admin new --grant --yes")
     ]
     assert "3 of 3 leaves no key to spare" in network.run(f"role approve {' '.join(ids)} --key bob")[1]
 
@@ -102,7 +102,7 @@ def test_approving_the_grant_before_the_higher_quorum_does_not_warn(start):
     network = start()
     ids = [
         network.json(f"role {change} --key alice")["id"]
-        for change in ("propose admin new --grant", "quorum 3")
+        for change in ("propose admin new --grant --yes", "quorum 3")
     ]
     assert "warning" not in network.run(f"role approve {' '.join(ids)} --key bob")[1]
     assert share(network) == "3 of 4"
@@ -119,7 +119,7 @@ def test_revocation_that_the_chain_refuses_says_what_comes_first(start):
 def test_single_administrator_of_version_1_is_advised_up_to_two_of_three(start):
     network = start(administrators=(ALICE,), quorum=1, version=1)
     assert "warning" not in network.run("role propose producer bob --grant --key alice")[1]
-    (text,) = decide(network, "role propose admin bob --grant --key ADMIN", "alice")
+    (text,) = decide(network, "role propose admin bob --grant --yes --key ADMIN", "alice")
     assert "1 of 2 is not a majority" in text
     assert StepKind.GRANTS_ROLE in quorum_findings(network)[0].advice.kind
     _, add, upgrade, raise_quorum = commands(text)
@@ -131,7 +131,7 @@ def test_single_administrator_of_version_1_is_advised_up_to_two_of_three(start):
 
 def test_single_administrator_replaces_the_key_without_a_warning_about_spare_keys(start):
     network = start(administrators=(ALICE,), quorum=1)
-    (text,) = decide(network, "role propose admin bob --grant --key ADMIN", "alice")
+    (text,) = decide(network, "role propose admin bob --grant --yes --key ADMIN", "alice")
     network.checkpoint(ALICE)
     assert "warning" not in decide(network, commands(text)[0], "bob", OLD_KEY="alice")[0]
     assert (share(network), quorum_findings(network)) == ("1 of 1", [])
@@ -140,13 +140,16 @@ def test_single_administrator_replaces_the_key_without_a_warning_about_spare_key
 def test_grant_that_waits_for_a_block_is_counted(start):
     network = start(administrators=(ALICE,), quorum=1)
     network.node.node.blocks_after_submit = 0
-    network.run("role propose admin bob --grant --key alice")
-    assert "1 of 3 is not a majority" in network.run("role propose admin carol --grant --key alice")[1]
+    network.run("role propose admin bob --grant --yes --key alice")
+    assert "1 of 3 is not a majority" in network.run("role propose admin carol --grant --yes --key alice")[1]
 
 
 def test_approvals_warn_of_their_joint_effect(start):
     network = start(administrators=(ALICE, BOB))
-    ids = [network.json(f"role propose admin {name} --grant --key alice")["id"] for name in ("carol", "new")]
+    ids = [
+        network.json(f"role propose admin {name} --grant --yes --key alice")["id"]
+        for name in ("carol", "new")
+    ]
     assert "2 of 4 is not a majority" in network.run(f"role approve {' '.join(ids)} --key bob")[1]
 
 
@@ -154,6 +157,38 @@ def test_approvals_warn_of_their_joint_effect(start):
 def test_quorum_is_lowered_only_where_the_protocol_allows_it(version, verbs):
     (finding,) = examine_quorum(3, 3, version)
     assert [command.split()[2] for command in finding.advice.commands] == verbs
+
+
+@pytest.mark.parametrize(
+    "administrators, quorum, change, code",
+    [
+        ((ALICE,), 1, "propose admin new --grant", 5),
+        ((ALICE, BOB, CAROL), 2, "propose admin new --grant", 5),
+        ((ALICE, BOB, CAROL), 2, "quorum 1", 5),
+        ((ALICE, BOB), 2, "propose admin new --grant", 0),
+        ((ALICE, BOB, CAROL), 3, "quorum 2", 0),
+        ((ALICE, BOB, CAROL), 1, "propose admin carol --revoke", 0),
+        ((ALICE, BOB, CAROL), 1, "propose producer new --grant", 0),
+    ],
+)
+def test_proposal_that_leaves_no_majority_needs_a_yes(start, administrators, quorum, change, code):
+    network = start(administrators=administrators, quorum=quorum)
+    assert network.run(f"role {change} --key alice --wait 1")[0] == code
+    assert len(network.get("proposals")["proposals"]) == (0 if code else 1)
+
+
+def test_commands_in_the_refusal_end_with_a_majority(start):
+    network = start(administrators=(ALICE,), quorum=1)
+    grant, _, add, raise_quorum = commands(network.run("role propose admin bob --grant --key alice")[1])
+    for command in (grant, add, raise_quorum):
+        decide(network, command, "alice", NEW_KEY="carol")
+    assert share(network) == "2 of 3"
+
+
+def test_proposing_the_version_in_force_signs_nothing(start):
+    network = start()
+    assert network.json("network upgrade propose --version 3 --height 1 --key alice")["in_force"]
+    assert network.get(f"accounts/{ALICE.public.hex()}")["next_sequence"] == 0
 
 
 def test_guide_for_an_organisation_that_leaves(start, tmp_path):

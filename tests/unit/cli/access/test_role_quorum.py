@@ -35,6 +35,6 @@ def test_three_administrators_make_two_enough(node: ApiThread, capsys: Capture) 
     with urlopen(f"{node.url}/v1/checkpoints") as answer:
         shown = json.load(answer)
     assert (shown["quorum"], shown["administrators_changed"]) == (2, [3])
-    minority = output(capsys, "role", "quorum", "1", "--key", "alice")
+    minority = output(capsys, "role", "quorum", "1", "--yes", "--key", "alice")
     code, error = failure(capsys, "role", "approve", minority["id"], "--key", "bob")
     assert (code, "expected a quorum of 2 to 3, with 3 administrators, got 1" in error) == (5, True), error

@@ -36,7 +36,7 @@ def test_every_preset_founds_a_network(name: str, tmp_path: Path) -> None:
     path = tmp_path / "genesis.json"
     assert run(init(path, "--admin", "alice", "--preset", name)) == 0
     genesis = read_genesis(path)
-    assert genesis.version == 2
+    assert genesis.version == 3
     assert replace(genesis.params, max_author_day_bytes=0) == PRESETS[name]
     check_params(genesis.params)
     assert genesis_block(genesis)[0].header.height == 0
