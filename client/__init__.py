@@ -64,6 +64,7 @@ if TYPE_CHECKING:
     from facechain.client.marking.queue import BacklogFullError
     from facechain.client.marking.results import ImageReceipt, MarkedImage
     from facechain.client.marking.synchronous import MarkingClient
+    from facechain.client.submitting.gate.refusal import DisclosureRefusedError
     from facechain.client.submitting.planning import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.removals.erasure import ErasureReceipt
@@ -111,6 +112,7 @@ __all__ = [
     "DecodeError",
     "Detected",
     "Detection",
+    "DisclosureRefusedError",
     "ErasureReceipt",
     "Event",
     "FetchedBatch",
@@ -213,6 +215,7 @@ _MODULES = {
     ".marking.synchronous": "MarkingClient",
     ".submitting.uploads.copy_upload": "UploadedBatch UploadedCopy",
     ".submitting.removals.erasure": "ErasureReceipt",
+    ".submitting.gate.refusal": "DisclosureRefusedError",
     ".submitting.receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
     ".submitting.resending": "ResumedBatch",

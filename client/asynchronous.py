@@ -32,6 +32,7 @@ from facechain.client.base.events import follow
 from facechain.client.base.file_errors import reading_input
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.gate.refusal import disclosed_kinds
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.shared_images import LossGuard
 from facechain.client.submitting.request import SubmitRequest
@@ -514,6 +515,9 @@ class AsyncNodeClient:
         publish_folder: bool = False,
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
+        disclose: Iterable[str] = (),
+        keep_references: bool = False,
+        yes: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
         """Register images under a key. Return once the node has stored them, or once `wait` blocks confirm them.
@@ -545,11 +549,23 @@ class AsyncNodeClient:
             attach: with `publish_folder`, patterns for the images that are published without being registered.
             register: with `publish_folder`, register only the images that match these patterns, and attach
                 the others.
+            disclose: the kinds of private things that you mean to make public, such as `["prompts"]`. They are
+                those of `facechain submit --disclose`.
+            keep_references: with `unpublished`, send the small copies even if the node is not the data directory's
+                own. Its operator can see them. This is the same as disclosing `previews`.
+            yes: sign the batch even if it looks like a mistake, such as a folder with `fake/` and `real/`. This
+                discloses nothing.
             on_progress: called with the step's name, the number of items done and the total. While images are
                 being read, it is called from another thread.
+
+        Raises:
+            DisclosureRefusedError: the batch would make something private public that `disclose` does not name.
+            RefusedError: the batch looks like a mistake, and `yes` is not set.
         """
         confirmations = confirmations_of(wait, timeout_seconds)
         request = SubmitRequest(
+            disclose=disclosed_kinds(disclose) | disclosed_kinds("previews" if keep_references else ()),
+            yes=yes,
             images=images,
             private=private,
             encrypt=encrypt,
@@ -588,6 +604,7 @@ class AsyncNodeClient:
         publish_folder: bool = False,
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
+        disclose: Iterable[str] = (),
         author: bytes | None = None,
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
@@ -596,7 +613,7 @@ class AsyncNodeClient:
         has already used today, pass its public key as `author`. If the files would be uploaded, the images'
         hashes are also sent to the node, to check whether an earlier erasure blocks them.
         """
-        from facechain.client.submitting.likely_mistakes import likely_mistakes, with_warnings
+        from facechain.client.submitting.likely_mistakes import likely_mistakes
         from facechain.client.submitting.planning import plan_batch, read_request
 
         request = SubmitRequest(
@@ -616,22 +633,29 @@ class AsyncNodeClient:
             network=self._trusted,
             data_dir=self._kept_files(),
             author=author or b"",
+            disclose=disclosed_kinds(disclose),
         )
         folder = await in_thread(read_request, request, lambda *_: None)
-        folder = with_warnings(folder, await likely_mistakes(self.api, self._outbox(), folder, request))
-        return await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
+        plan = await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
+        return plan.with_mistakes(await likely_mistakes(self.api, self._outbox(), folder, request))
 
     async def resume(
-        self, *, key: LedgerKey, wait: WaitFor = 0, timeout_seconds: float = WAIT_SECONDS
+        self,
+        *,
+        key: LedgerKey,
+        wait: WaitFor = 0,
+        timeout_seconds: float = WAIT_SECONDS,
+        disclose: Iterable[str] = (),
     ) -> list[ResumedBatch]:
         """Continue the interrupted submissions that `key` signed, and return a receipt or an error for each batch.
 
-        The arguments are those of `submit`; the timeout applies to each batch.
+        The arguments are those of `submit`; the timeout and `disclose` apply to each batch.
         """
         from facechain.client.submitting.resending import resume_batches
 
         confirmations = confirmations_of(wait, timeout_seconds)
-        batches = resume_batches(self._submitter(key, timeout_seconds), wait=confirmations, author=key.public)
+        submitter = replace(self._submitter(key, timeout_seconds), disclose=disclosed_kinds(disclose))
+        batches = resume_batches(submitter, wait=confirmations, author=key.public)
         resumed = [batch async for batch in batches]
         receipts = [batch.receipt for batch in resumed if batch.receipt is not None and batch.error is None]
         ids = (part.id for receipt in receipts for part in receipt.parts)
@@ -645,6 +669,7 @@ class AsyncNodeClient:
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
         dry_run: bool = False,
+        disclose: Iterable[str] = (),
         yes: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> UploadedCopy:
@@ -660,12 +685,13 @@ class AsyncNodeClient:
         Raises:
             NotFoundError: no batch on the node's chain has these images.
             RefusedError: the batch that contains the images does not publish its files. Or its files were kept
-                off the node until now, and you did not pass `yes`.
+                off the node until now, and you did not pass `yes`, or they have private content that `disclose` does
+                not name.
         """
         from facechain.client.submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
-        request = SubmitRequest(attach=attach, register=register, yes=yes)
+        request = SubmitRequest(attach=attach, register=register, disclose=disclosed_kinds(disclose), yes=yes)
         return await upload_copy(
             client, outbox, Path(copy), request, dry_run=dry_run, on_progress=on_progress
         )

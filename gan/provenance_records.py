@@ -201,9 +201,12 @@ def recorded_terms(stages: Sequence[StageRecord]) -> str | None:
     return image_terms(terms_of(training_record(stages)), next(generation, {}))
 
 
-def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:
+def write_stages(folder: Path, stages: Sequence[StageRecord], *, is_seed_guessable: bool = False) -> Path:
     """Save the provenance records `stages` as `stage.json` in `folder`, and return that file's path."""
-    data = canonical_json({"format": FORMAT, "stages": [record.to_json() for record in extend(stages)]})
+    seed = {"random_seed": False} if is_seed_guessable else {}
+    data = canonical_json(
+        {"format": FORMAT, **seed, "stages": [record.to_json() for record in extend(stages)]}
+    )
     path = folder / STAGE_FILE
     write_atomically(path, lambda temporary: temporary.write_bytes(data))
     return path

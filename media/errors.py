@@ -43,6 +43,12 @@ class CertificateError(MarkError):
     """A certificate or its private key cannot be used to sign C2PA manifests."""
 
 
+class CropsRefusedError(MarkError):
+    """Images from `facechain crop`, or a sheet of real faces, would be marked as AI-generated."""
+
+    exit_code = ExitCode.REFUSED
+
+
 class TargetExistsError(MarkError):
     """An output file or folder is already in use, and will not be overwritten."""
 

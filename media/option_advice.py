@@ -35,6 +35,7 @@ KEEP_OTHER_WATERMARK: Final = _option(
         "http": "add keep_other_watermark=true",
     },
 )
+SAY_YES: Final = _option("pass yes=True", {"http": "add yes=true"})
 AS_COMPOSITE: Final = _option("--source-type composite", {"http": "source_type=composite"})
 AS_GENERATED: Final = _option("--source-type generated", {"http": "source_type=generated"})
 

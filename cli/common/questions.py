@@ -9,17 +9,13 @@ import click
 
 from facechain.cli.errors import RefusedError, changed_command
 from facechain.cli.terminal_text import for_stderr
+from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.consensus.base.steps import Step
 
 
 def can_ask() -> bool:
     """Return whether a person can see a question and answer it, which needs a terminal on stdin and on stderr."""
     return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
-
-
-def is_script() -> bool:
-    """Return whether the command's output goes to a file or a pipe. Nobody may be watching its terminal then."""
-    return sys.stdout is None or not sys.stdout.isatty()
 
 
 def confirm(question: str) -> bool:
@@ -52,7 +48,7 @@ def require_yes(question: str, *, is_waived: bool, undone: str = "changed") -> N
         return
     if can_ask():
         raise RefusedError(f"not confirmed; nothing was {undone}")
-    raise RefusedError(
+    raise NotConfirmedError(
         f"this needs confirmation, but there is no terminal; nothing was {undone}",
         advice=Step("to go on anyway, ", changed_command({"--yes": None})),
     )

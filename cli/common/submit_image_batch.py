@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import pairwise
@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from facechain.cli.errors import ARGUMENTS, CommandError, RefusedError, UsageError, changed_command
+from facechain.cli.errors import ARGUMENTS, CommandError, UsageError, changed_command
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.media.dataset.published_model import RISKS, PublishedModel
 from facechain.node.settings.data_dir import known_network
 
@@ -21,7 +22,7 @@ from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
 from .output import facts, say, say_left_out, say_warning
 from .progress import Progress, bars
-from .questions import can_ask, is_script, require_yes
+from .questions import require_yes
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -81,7 +82,6 @@ def submit_request(
     request: SubmitRequest,
     target: SubmissionTarget,
     *,
-    may_ask: bool = False,
     must_ask: bool = False,
     said: Collection[str] = (),
     is_just_produced: bool = False,
@@ -89,9 +89,9 @@ def submit_request(
 ) -> SubmissionReceipt:
     """Register a batch of images with the key `request.key_name`, and return the receipt.
 
-    A warning is printed for each likely mistake. `warn_and_ask` explains `may_ask` and `must_ask`.
+    A warning is printed for each likely mistake. `must_ask` is the option --ask.
     `said` has the warnings that the user has already seen, which appear only in the receipt. If the batch
-    `is_just_produced`, the running command is not suggested with another privacy level, since its folder is written.
+    `is_just_produced`, a refusal advises `submit` instead of the running command, since its folder is written.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -108,9 +108,7 @@ def submit_request(
         if has_model and request.upload and not request.is_private and RISKS not in said:
             say_warning(f"{RISKS}")
         new = [mistake for mistake in mistakes if mistake.warning not in said]
-        if is_just_produced:
-            new = [replace(item, options=()) if item.is_about_privacy else item for item in new]
-        warn_and_ask(new, may_ask=may_ask, must_ask=must_ask, folder=folder)
+        warn_and_ask(new, yes=request.yes, must_ask=must_ask, folder=folder)
         reporter.note_shown(mistake.warning for mistake in new)
 
     author = ledger_key_info(target.data_dir, request.key_name).public
@@ -120,12 +118,37 @@ def submit_request(
         submitter = reporter.submitter(client, cache(partial(open_author, target, request.key_name)))
         return await replace(submitter, ask=ask, run_blocking=run_blocking).send(request)
 
-    with bars() as progress:
+    arguments = _submit_arguments(request) if is_just_produced else None
+    with advising_commands(arguments), bars() as progress:
         reporter = SubmissionReporter(target, progress, on_receipt)
         receipt = reporter.finish(target.ask(send))
     if reporter.failed_uploads:
         raise reporter.failed_uploads[0]
     return receipt
+
+
+def _submit_arguments(request: SubmitRequest) -> list[str]:
+    """Return the arguments with which `submit` registers a produced folder as `request` would."""
+    flags = {"--encrypt": request.encrypt, "--no-objects": not request.upload}
+    words = ["submit", "--batch", str(request.images), "--key", request.key_name, *request.node_options]
+    return [*words, *(flag for flag, is_set in flags.items() if is_set)]
+
+
+@contextmanager
+def advising_commands(arguments: Sequence[str] | None = None, *, can_withhold: bool = True) -> Iterator[None]:
+    """Give a refusal by the gate its ways forward as commands. `arguments` default to those of the running one.
+
+    `can_withhold` says whether that command accepts options such as --private.
+    """
+
+    def spell(options: Mapping[str, str | None]) -> str | None:
+        return changed_command(options, arguments) if can_withhold or "--disclose" in options else None
+
+    try:
+        yield
+    except DisclosureRefusedError as error:
+        error.advice = error.ways_forward(spell)
+        raise
 
 
 def in_this_thread() -> RunBlocking:
@@ -173,20 +196,19 @@ def say_meant_command(mistakes: Sequence[LikelyMistake], folder: BatchFolder | N
 def warn_and_ask(
     mistakes: Sequence[LikelyMistake],
     *,
-    may_ask: bool,
+    yes: bool,
     must_ask: bool = False,
     folder: BatchFolder | None = None,
     question: str = "Sign the batch as it is? This cannot be undone.",
 ) -> None:
     """Print a warning for each mistake and, where a question is due, list the batch `folder` and ask whether to sign.
 
-    `must_ask` is the option --ask. Without `may_ask`, the answer counts as given.
+    `must_ask` is the option --ask. With `yes`, the answer is given.
 
     Raises:
-        RefusedError: the answer is no, or there is nobody to answer a question that must be asked.
+        RefusedError: the answer is no, or there is nobody to answer.
     """
-    asked = (mistake.is_about_privacy if is_script() else mistake.is_asked_about for mistake in mistakes)
-    is_due = must_ask or (may_ask and can_ask() and any(asked))
+    is_due = must_ask or (not yes and any(mistake.is_asked_about for mistake in mistakes))
     if is_due and folder is not None:
         from facechain.client.batch.batch_listing import attached_folders, registered_folders
 
@@ -194,15 +216,9 @@ def warn_and_ask(
             say(line)
     for mistake in mistakes:
         say_warning(f"{mistake.warning}")
-    if not (is_due and may_ask):
-        return
-    if not can_ask():
-        raise RefusedError(
-            "--ask needs a terminal; nothing was signed",
-            advice="if the list above is right, add --yes",
-        )
-    say_meant_command(mistakes, folder)
-    require_yes(question, is_waived=False, undone="signed")
+    if is_due and not yes:
+        say_meant_command(mistakes, folder)
+        require_yes(question, is_waived=False, undone="signed")
 
 
 def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:

@@ -3,6 +3,9 @@
 import click
 
 from facechain.media.dataset.title import TITLE_CHARACTERS_MAX, checked_title
+from facechain.media.disclosure import Disclosure, read_disclosures
+
+from .options import ListOption
 
 
 def _title(_context: click.Context, _option: click.Parameter, text: str | None) -> str | None:
@@ -12,6 +15,21 @@ def _title(_context: click.Context, _option: click.Parameter, text: str | None) 
         raise click.BadParameter(str(error)) from error
 
 
+def _kinds(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> frozenset[str]:
+    try:
+        return read_disclosures(texts)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+
+
+disclose_option = click.option(
+    "--disclose",
+    cls=ListOption,
+    metavar="KIND",
+    callback=_kinds,
+    help=f"Allow something private that would otherwise be refused: {', '.join(Disclosure)}. Repeatable. --yes does "
+    "not imply it.",
+)
 title_option = click.option(
     "--title",
     metavar="TEXT",

@@ -13,13 +13,16 @@ from facechain.cli.common.declared_model_options import model_options, weights_h
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
-from facechain.cli.common.output import emit, say, say_left_out, say_warning
+from facechain.cli.common.output import emit, say, say_left_out
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import require_yes, yes_option
+from facechain.cli.common.submit_options import disclose_option
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
+from facechain.cli.errors import changed_command
 from facechain.cli.help_pages import USUAL
+from facechain.consensus.base.steps import Plan, Step
+from facechain.media.errors import CropsRefusedError
 from facechain.media.watermark.strength import WatermarkStrength
 
 if TYPE_CHECKING:
@@ -41,7 +44,7 @@ if TYPE_CHECKING:
             "--model-version",
             "--remove-prompts",
             "--source-type",
-            "--yes",
+            "--disclose",
         ],
         "Manifest contents": ["--author", "--network", "--model-weights", "--generator"],
         "Watermark": [
@@ -122,7 +125,10 @@ if TYPE_CHECKING:
     "are kept.",
 )
 @mark_signer_options
-@yes_option
+@disclose_option
+@click.option(
+    "--yes", "-y", is_flag=True, expose_value=False, help="Has no effect, since this command asks nothing."
+)
 @api_option
 @data_dir_option
 @json_option
@@ -144,7 +150,7 @@ def mark(
     api: str,
     data_dir: DataDir,
     as_json: bool,
-    yes: bool = False,
+    disclose: frozenset[str] = frozenset(),
 ) -> None:
     """Mark images as AI-generated, with Content Credentials.
 
@@ -182,21 +188,21 @@ def mark(
         recording_watermarks(data_dir.root, origin.author, out, partial(ask_node, api, data_dir)) as own,
         bars() as progress,
     ):
-        report = mark_files(
-            pictures,
-            out,
-            marker.recognizing(own),
-            watermark=watermarks is not None,
-            on_progress=progress,
-            on_left_out=say_left_out,
-            on_real_faces=partial(_ask_about_real_faces, is_waived=yes),
-        )
+        try:
+            report = mark_files(
+                pictures,
+                out,
+                marker.recognizing(own),
+                watermark=watermarks is not None,
+                on_progress=progress,
+                on_left_out=say_left_out,
+                disclose=disclose,
+            )
+        except CropsRefusedError as error:
+            override = Step("if the faces are synthetic, ", changed_command({"--disclose": "crops"}))
+            error.advice = Plan("leave out the images of real people", override)
+            raise
     _print(report, as_json=as_json)
-
-
-def _ask_about_real_faces(warning: str, *, is_waived: bool) -> None:
-    say_warning(warning)
-    require_yes("Mark them as AI-generated all the same?", is_waived=is_waived, undone="signed")
 
 
 def _options(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -165,6 +166,7 @@ def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str])
     from facechain.client.joining import obtain_genesis
     from facechain.node.node_logs import flush_log, start_logging
     from facechain.node.run import run_node
+    from facechain.node.settings.data_dir import DataDir
     from facechain.node.settings.network_filesystem_warning import warn_of_share
     from facechain.node.settings.signing_certificates import is_certificate_named
 
@@ -182,7 +184,8 @@ def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str])
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
     warn_of_share(config.layout.store)
     try:
-        run_node(config, genesis, keys, register=register, marking=marking, witness=witness)
+        registrar = partial(register, data_dir=DataDir(root=config.data_dir))
+        run_node(config, genesis, keys, register=registrar, marking=marking, witness=witness)
     finally:
         flush_log()
 

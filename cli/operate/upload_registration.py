@@ -21,7 +21,6 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from facechain.client.asynchronous import AsyncNodeClient
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.client.base.errors import (
@@ -34,6 +33,7 @@ from facechain.client.base.errors import (
 from facechain.client.base.final_blocks import FinalBlocksLost
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.base.node_requests import NodeRefused
+from facechain.client.batch.secret_checks import SheetRefusedError
 from facechain.client.marking.asynchronous import AsyncMarkingClient
 from facechain.client.marking.idempotency_cache import IdempotencyKeyReusedError
 from facechain.client.marking.queue import (
@@ -44,6 +44,10 @@ from facechain.client.marking.queue import (
     queue_folder,
 )
 from facechain.client.marking.queue_delivery import QueueKey, QueueSender
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError, NotConfirmedError
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.submitter import Submitter
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
@@ -55,6 +59,7 @@ from facechain.node.api.base.marking_interface import MarkingStatus
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.keys.external_signer_key import KeySigningError
 from facechain.node.keys.owner_only_files import UnsafePermissions
+from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.signing_certificates import CertificateWatch, certificate_files
 from facechain.system.files.temporary import temporary_folder
 from facechain.system.files.zip_archive import (
@@ -86,10 +91,20 @@ CERTIFICATE_CHECK_SECONDS: Final = 60.0
 _STOPPING: Final = "this node is stopping; try again"
 
 
-async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
+async def register(
+    content: bytes,
+    *,
+    key: LedgerKey,
+    api: str,
+    token: str,
+    disclose: frozenset[str] = frozenset(),
+    yes: bool = False,
+    data_dir: DataDir | None = None,
+) -> dict[str, Any]:
     """Register an uploaded image, or all images in an uploaded zip archive, and return the receipt as JSON.
 
-    `key` signs the registration. `api` is the URL of the node's API, and `token` gives access to it.
+    `key` signs the registration. `api` is the URL of the node's API, and `token` gives access to it. The gate
+    also looks for withheld images in the outbox of the node's `data_dir`.
 
     Raises:
         ApiProblem: the upload is invalid, the node refuses it, or the caller should retry later.
@@ -100,10 +115,21 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
         try:
             if is_archive:
                 await in_thread(_write_archive, content, file)
-            async with AsyncNodeClient(api, token=token, data_dir=folder, patience_seconds=0) as client:
-                receipt = await client.submit(
-                    file if is_archive else [content], key=key, timeout_seconds=TIMEOUT_SECONDS
+            request = SubmitRequest(
+                images=file if is_archive else [content],
+                author=key.public,
+                data_dir=data_dir,
+                disclose=disclose,
+                yes=yes,
+            )
+            async with NodeApi(api, token=token, patience_seconds=0) as client:
+                submitter = Submitter(
+                    client=client.persistent_for(TIMEOUT_SECONDS),
+                    outbox=Outbox.of(DataDir(root=folder)),
+                    open_key=lambda: key,
+                    timeout_seconds=TIMEOUT_SECONDS,
                 )
+                receipt = await submitter.send(request)
         except ClientError as error:
             raise _problem(error, str(folder)) from error
         except KeySigningError as error:
@@ -240,6 +266,7 @@ class MarkingClients:
                 watermark=choices.watermark,
                 options=choices.options,
                 idempotency_key=choices.idempotency_key,
+                disclose=choices.disclose,
             )
 
     async def receipt(
@@ -407,8 +434,15 @@ def _write_archive(content: bytes, file: Path) -> None:
     file.write_bytes(content)
 
 
+def _in_query(options: Mapping[str, str | None]) -> str | None:
+    """Return how an HTTP client passes these options of `facechain submit`, of which it has only one."""
+    return f"add disclose={options['--disclose']}" if "--disclose" in options else None
+
+
 def _problem(error: ClientError, folder: str) -> ApiProblem:
     """Convert a client error to an HTTP error, removing the local path `folder` from its message."""
+    if isinstance(error, DisclosureRefusedError):
+        error.advice = error.ways_forward(_in_query)
     message = joined("; ", error.without_advice(), spelled_for("http", advice_of(error) or "")).replace(
         f"{folder}/", ""
     )
@@ -417,6 +451,8 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
         if seconds is None:
             return ApiProblem(RULE_STATUS.get(error.code, 422), error.code, message)
         return ApiProblem(429, error.code, message, headers={"Retry-After": f"{seconds:.0f}"})
+    if isinstance(error, DisclosureRefusedError | NotConfirmedError | SheetRefusedError):
+        return ApiProblem(422, error.code, message)
     if isinstance(error, BacklogFullError):
         return _retry_later(429, "backlog-full", message)
     if isinstance(error, IdempotencyKeyReusedError):

@@ -83,13 +83,12 @@ def cluster(
 
     With --from, no new clusters are formed. Each image goes to the nearest of the earlier centroids.
     """
-    from facechain.gan.clusters.files import shown_images, write_clustering, write_umap
+    from facechain.gan.clusters.files import label_sheets, shown_images, write_clustering, write_umap
     from facechain.gan.clusters.stage_record import clustering_record, stages_before_clustering
     from facechain.gan.faces.copy_details import is_framed_as_portrait
     from facechain.gan.model.latents import parse_seed
     from facechain.gan.provenance_records import extend, write_stages
     from facechain.gan.result_folders import check_result_folder
-    from facechain.media.files.file_origin import real_faces_warning
 
     check_result_folder(out)
     if earlier is not None:
@@ -109,16 +108,14 @@ def cluster(
     digest = write_clustering(result, faces.names, previews, out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed), images=previews)
+    if stored.has_real_faces(shown_images(result)):
+        label_sheets(out)
     source = before[-1].label if before else None
     write_stages(
         out, extend(before, clustering_record(result, options, source, shape=faces.images.shape[1:3]))
     )
     content, lines = clustering_result(result, out, digest, seed=parse_seed(seed))
     emit(content, as_json=as_json, lines=lines)
-    if folders := stored.real_face_folders():
-        say_warning(
-            f"{real_faces_warning(folders)}. The pictures in {out} show them too, so do not publish those"
-        )
 
 
 def _sort_into(folder: Path, images: Path, out: Path, options: "ClusteringOptions", *, as_json: bool) -> None:

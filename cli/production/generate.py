@@ -72,6 +72,7 @@ def generate(
     """
     from facechain.gan.batch.generate_folder import generate_folder
     from facechain.gan.faces.generation import Renderer
+    from facechain.gan.model.latents import looks_random
 
     value = batch_seed(seed)
     loaded, stages = choice.open()
@@ -92,6 +93,7 @@ def generate(
             renderer=renderer,
             indices=range(first, first + count),
             copies=copies,
+            is_seed_guessable=seed is not None and not looks_random(seed),
             on_image=lambda: advance(1),
         )
     result = {"out": str(out), "images": count, "seed": value.hex()}

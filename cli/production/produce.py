@@ -2,6 +2,7 @@
 
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,16 +19,18 @@ from facechain.cli.common.output import say_warning
 from facechain.cli.common.stop_signals import until_stopped
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
+    advising_commands,
     read_predecessor,
     submit_request,
     warn_and_ask,
 )
 from facechain.cli.common.unused_names import unused_name
 from facechain.cli.common.watermark_options import WatermarkCommand
-from facechain.cli.errors import UsageError, changed_command
+from facechain.cli.errors import UsageError, advice_of, changed_command
+from facechain.client.base.asyncio_bridge import run_offline
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError, NotConfirmedError
 from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.node.base.interpreter_tuning import tuned_interpreter
-from facechain.node.settings.data_dir import known_network
 
 from .next_steps import say_after_batch
 from .produce_options import SECTIONS, ProducerOptions, check_options, produce_options
@@ -47,8 +50,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.likely_mistakes import LikelyMistake
     from facechain.gan.batch.producer import BatchProducer
     from facechain.node.settings.data_dir import DataDir
-
-_GO_ON = "Make the batch all the same?"
 
 
 @click.command(
@@ -73,7 +74,6 @@ def produce(
     wait: int,
     as_json: bool,
     verbose: bool = False,
-    yes: bool = False,
 ) -> None:
     """Generate, filter, cluster and register a batch of faces.
 
@@ -94,27 +94,24 @@ def produce(
     schedule.check(submit=submit, of_one_batch=options.of_one_batch())
     predecessor = read_predecessor(batch_options.replaces, target)
     if schedule.repeats:
-        deliver = (
-            open_delivery(target, batch_options.request(key, wait), wait=wait) if submit and key else None
+        _keep_producing(
+            options, target, key, out, schedule, wait=wait, submit=submit, as_json=as_json, verbose=verbose
         )
-        with until_stopped(), _open_producer(options, target.data_dir, key, out, schedule) as producer:
-            print_warnings(producer, out)
-            mistakes = _source_mistakes(producer, target)
-            warn_and_ask(mistakes, may_ask=not (yes or as_json), question=_GO_ON)
-            warn_and_ask(_framing_mistakes(producer), may_ask=False)
-            run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
     opening = _open_producer(options, target.data_dir, key, out, schedule, api=target.api if submit else None)
     with opening as producer, ExitStack() as run:
-        warnings, may_ask, confirmed = print_warnings(producer, out), not (yes or as_json), []
-        mistakes = _source_mistakes(producer, target)
+        with advising_commands():
+            _pass_gate_early(producer, target, batch_options.disclose, out, submit=submit)
+        warnings, mistakes = print_warnings(producer, out), _framing_mistakes(producer)
+        confirmed = []
         if submit and key and not out.exists():
-            confirmed = _check_plan(producer, target, key, predecessor, mistakes, may_ask=may_ask)
+            check_model(producer, target, ledger_key_info(target.data_dir, key).public)
+            mistakes += find_version_mistakes(producer, target, predecessor)
+            warn_and_ask(mistakes, yes=batch_options.yes)
+            confirmed = [UNRELIABLE_COMPARISON, *(mistake.warning for mistake in mistakes)]
         else:  # nothing is signed, or the folder is written and its submission asks
-            warn_and_ask(mistakes, may_ask=may_ask, question=_GO_ON)
-            warn_and_ask(_framing_mistakes(producer), may_ask=False)
-        warnings += (mistake.warning for mistake in (*mistakes, *_framing_mistakes(producer)))
-        confirmed += _repeated_on_submitting(producer, out)
+            warn_and_ask(mistakes, yes=True)
+        warnings += (mistake.warning for mistake in _framing_mistakes(producer))
         with moving_bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
@@ -127,9 +124,7 @@ def produce(
         if submit and key:
             # The folder records whether the batch is private.
             request = replace(batch_options.request(key, wait), images=out, private=False)
-            receipt = submit_request(
-                request, target, may_ask=may_ask, said=[*warnings, *confirmed], is_just_produced=True
-            )
+            receipt = submit_request(request, target, said=[*warnings, *confirmed], is_just_produced=True)
         print_batch(producer, batch, receipt, warnings, cluster_sizes=sizes, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
@@ -137,55 +132,63 @@ def produce(
         say_after_batch(out, producer.source.generator)
 
 
-def _check_plan(
-    producer: "BatchProducer",
+def _keep_producing(
+    options: ProducerOptions,
     target: SubmissionTarget,
-    key: str,
-    predecessor: bytes | None,
-    of_source: "list[LikelyMistake]",
+    key: str | None,
+    out: Path,
+    schedule: Schedule,
     *,
-    may_ask: bool,
-) -> list[str]:
-    """Check the planned batch before any face is generated, and ask about the user's likely mistakes.
+    wait: int,
+    submit: bool,
+    as_json: bool,
+    verbose: bool,
+) -> None:
+    """Make batches on a schedule, and register them.
 
-    A withdrawn model is refused. Returns the warnings that the submission need not ask about again.
+    A refusal ends the command as a wrong option does, because a service must not be restarted after it.
     """
-    check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-    mistakes = [
-        *of_source,
-        *_framing_mistakes(producer),
-        *find_version_mistakes(producer, target, predecessor),
-    ]
-    warn_and_ask(mistakes, may_ask=may_ask)
-    return [UNRELIABLE_COMPARISON, *(mistake.warning for mistake in mistakes)]
+    deliver = (
+        open_delivery(target, replace(options.batch.request(key, wait), yes=True), wait=wait)
+        if submit and key
+        else None
+    )
+    try:
+        with (
+            advising_commands(),
+            until_stopped(),
+            _open_producer(options, target.data_dir, key, out, schedule) as producer,
+        ):
+            print_warnings(producer, out)
+            warn_and_ask(_framing_mistakes(producer), yes=options.batch.yes or not submit)
+            run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
+    except (DisclosureRefusedError, NotConfirmedError) as error:
+        raise UsageError(error.message, advice=advice_of(error)) from error
 
 
-def _source_mistakes(producer: "BatchProducer", target: SubmissionTarget) -> "list[LikelyMistake]":
-    """Return the warnings about real faces among the images, and about local names that would become public."""
-    from facechain.client.submitting.checks.public_names import unregistered_names
-    from facechain.client.submitting.likely_mistakes import local_name_mistake, real_face_mistakes
+def _pass_gate_early(
+    producer: "BatchProducer", target: SubmissionTarget, disclose: frozenset[str], out: Path, *, submit: bool
+) -> None:
+    """Make those checks of the gate that need no images, before any are generated. It runs in full afterwards."""
+    from facechain.client.submitting.gate.planned_batches import check_planned
+    from facechain.consensus.statement import seed_commitment
 
-    source, options = producer.source, producer.description.options
-    names = (
-        [] if options.model_statement else source.local_names
-    )  # the batch then has no records of its model
-    network = known_network(target.data_dir) if names else None
-    return [
-        *real_face_mistakes(source.real_faces),
-        *(
-            local_name_mistake(name, is_private=not options.public, renaming=source.renaming_advice())
-            for name in unregistered_names(target.outbox, network, names)
-        ),
-    ]
-
-
-def _repeated_on_submitting(producer: "BatchProducer", out: Path) -> list[str]:
-    """Return the warnings of `_source_mistakes` as the submission of the folder `out` words them."""
-    from facechain.media.files.file_origin import real_faces_warning
-
-    source = producer.source
-    real_faces = [real_faces_warning([str(out)])] if source.real_faces else []
-    return [*real_faces, *(name.warning() for name in source.local_names)]
+    options = producer.description.options
+    has_secret_seed = submit and producer.has_seed and not options.public and not out.exists()
+    check = partial(
+        check_planned,
+        outbox=target.outbox,
+        crops=producer.source.real_faces,
+        seed_commitment=seed_commitment(options.seed)
+        if has_secret_seed and not producer.settings.draws_seeds
+        else None,
+        is_seed_random=bool(options.is_seed_random),
+        disclose=disclose,
+    )
+    if has_secret_seed:
+        target.ask(check)
+    else:
+        run_offline(check(None))
 
 
 def _framing_mistakes(producer: "BatchProducer") -> "list[LikelyMistake]":

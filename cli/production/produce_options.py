@@ -1,7 +1,7 @@
 """The options of `facechain produce`, and how they become the settings of a producer."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -34,7 +34,12 @@ from facechain.cli.common.ray_options import EngineOptions, engine_options
 from facechain.cli.common.submit_image_batch import (
     target_options,
 )
-from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
+from facechain.cli.common.submit_options import (
+    disclose_option,
+    replaces_option,
+    title_option,
+    verbose_receipt_option,
+)
 from facechain.cli.common.watermark_options import watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
@@ -120,6 +125,8 @@ class BatchOptions:
     title: str | None
     no_objects: bool
     replaces: str | None = None
+    disclose: frozenset[str] = frozenset()
+    yes: bool = False
 
     def request(self, key: str, wait: int) -> SubmitRequest:
         return SubmitRequest(
@@ -129,11 +136,14 @@ class BatchOptions:
             private=self.private,
             upload=not self.no_objects,
             title=self.title,
+            disclose=self.disclose,
+            yes=self.yes,
         )
 
     def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
         """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
         from facechain.gan.batch.provenance import ProduceOptions
+        from facechain.gan.model.latents import looks_random
 
         loaded, count = source.loaded, self.count
         if source.available is not None:
@@ -147,7 +157,7 @@ class BatchOptions:
             count=count,
             first=self.first,
             seed=batch_seed(CLUSTERING_SEED if self.seed is None else self.seed),
-            is_seed_random=_is_seed_random(self.seed),
+            is_seed_random=self.seed is None or looks_random(self.seed),
             micro_batch=choice.micro_batch_for(loaded.width, loaded.height, quiet=source.generator is None),
             portraits=choice.portraits(),
             clustering=self.clustering,
@@ -192,6 +202,7 @@ class ProducerOptions:
 
         `begun_with` is the SHA-256 of the generator of a stopped run. The node at `api` is asked about the seed.
         """
+        from facechain.client.submitting.checks.public_names import with_public_names
         from facechain.client.submitting.outbox.seed_uses import uses_before_producing
         from facechain.client.submitting.outbox.store import Outbox
         from facechain.client.submitting.upkeep.folder_draft import draft_of_folder
@@ -207,6 +218,11 @@ class ProducerOptions:
             begun_with=begun_with,
             is_published=batch.publish_model,
         )
+        outbox, is_model_chosen = Outbox.of(data_dir), source.model is not None
+        stages = with_public_names(
+            outbox, known_network(data_dir), source.stages, is_model_chosen=is_model_chosen
+        )
+        source = replace(source, stages=stages)
         marker = partial(_marker, self.mark_signer, source, data_dir, key, watermarks)
         return ProducerSetup(
             source=source,
@@ -225,19 +241,10 @@ class ProducerOptions:
             workers=cluster.workers,
             names_folder=data_dir.names,
             submitted_uses=partial(uses_before_producing, data_dir, api),
-            find_submitted=partial(draft_of_folder, Outbox.of(data_dir)),
+            find_submitted=partial(draft_of_folder, outbox),
             fit_clusters=fit_default_clusters,
             on_message=say,
         )
-
-
-def _is_seed_random(text: str | None) -> bool | None:
-    """Return whether a seed is random. None means that it is long enough to be a secret, like a passphrase."""
-    from facechain.gan.model.latents import looks_random
-
-    if text is None or looks_random(text):
-        return True
-    return None if len(text) >= 20 else False
 
 
 def _marker(
@@ -329,7 +336,7 @@ SECTIONS: Final = {
         "--sign-command",
         "--time-stamp",
     ],
-    "Privacy": ["--private", "--encrypt", "--publish-labels", "--publish-model"],
+    "Privacy": ["--private", "--encrypt", "--publish-labels", "--publish-model", "--disclose"],
     "Ray": ["--engine", "--workers", "--ray-address"],
     "Node and storage": [
         "--submit",
@@ -366,6 +373,7 @@ _OPTIONS: Final = (
     ),
     title_option,
     replaces_option,
+    disclose_option,
     yes_option,
     schedule_options,
     generator_choice_options,
@@ -463,7 +471,7 @@ _OPTIONS: Final = (
     click.option(
         "--private",
         is_flag=True,
-        help="Keep the seed and the perceptual hashes off the chain, and upload no images. Do not choose a --seed: anyone who guesses it can generate the images.",
+        help="Keep the seed and the perceptual hashes off the chain, and upload no images. A --seed that does not look random is refused.",
     ),
     click.option(
         "--encrypt",

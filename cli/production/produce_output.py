@@ -16,23 +16,14 @@ if TYPE_CHECKING:
     from facechain.gan.batch.produce import ProducedBatch
     from facechain.gan.batch.producer import BatchProducer
 
-GUESSABLE_SEED = (
-    "this --seed can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then "
-    "generate all images of this private batch if they have the generator. Omit --seed to get a random one"
-)
-
 
 def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
     """Print a summary of the reference faces and any warnings, and return the warnings.
 
-    The warnings concern the seed, the model, the release filter, the expressions and the space for the batch `out`.
+    The warnings concern the model, the release filter, the expressions and the space for the batch `out`.
     """
     options, reference = producer.description.options, producer.description.reference
-    warnings = (
-        [GUESSABLE_SEED] if producer.has_seed and not (options.public or options.is_seed_random) else []
-    )
-    if options.publish_model:
-        warnings.append(RISKS)
+    warnings = [RISKS] if options.publish_model else []
     if reference is None or producer.release_filter is None:
         # Only the built-in generators have a card that says how close their faces come to real ones.
         (say_detail if _is_built_in(producer) else say)(

@@ -28,6 +28,7 @@ from facechain.cli.errors import (
     describe,
 )
 from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.system.systemd import notify_ready
 
@@ -232,6 +233,7 @@ def run_rounds(
         batches=schedule.batches,
         keep=schedule.keep,
         passing_errors=(CheckFailedError, NotFoundError, RefusedError, UnreachableError),
+        final_errors=(DisclosureRefusedError,),
         on_wait=lambda error: _log(f"waiting to try again: {describe(error)}", is_warning=True),
     )
     if deliver is not None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -15,23 +15,31 @@ from facechain.cli.common.options import Wait, is_default
 from facechain.cli.common.output import emit, say, say_detail, say_error, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
-from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
+from facechain.cli.errors import CommandError, UnreachableError, UsageError, changed_command, describe
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.client.administering.lost_decisions import LostDecision, find_lost_decisions
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.marking.manage_queued_images import Backlog, backlogs, deliver_backlog
 from facechain.client.marking.queue_delivery import QueueKey
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.client.submitting.key_rotation_lookup import successors
-from facechain.client.submitting.outbox.store import Draft
+from facechain.client.submitting.outbox.store import Draft, drop_command
 from facechain.client.submitting.receipts import SubmissionReceipt
 from facechain.client.submitting.resending import resume_batches
 from facechain.consensus.base.signing import LedgerKey
+from facechain.consensus.base.steps import Step
 from facechain.node.keys.keystore import Keystore, KeystoreError
 from facechain.node.settings.data_dir import known_network
 
 
 def resume_all(
-    target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool, verbose: bool = False
+    target: SubmissionTarget,
+    *,
+    wait: int,
+    key: str | None,
+    as_json: bool,
+    disclose: frozenset[str] = frozenset(),
+    verbose: bool = False,
 ) -> None:
     """Send all registrations that are still waiting in the data directory to the node.
 
@@ -50,12 +58,12 @@ def resume_all(
         return opened(key or (names.get(draft.author, "") if draft.is_from_marking_client else draft.key))
 
     async def run(client: NodeApi) -> None:
-        submitter = reporter.submitter(client, partial(opened, key or ""))
+        submitter = replace(reporter.submitter(client, partial(opened, key or "")), disclose=disclose)
         async for batch in resume_batches(
             submitter, wait=wait, signer=_public_key(target, key), key_of=key_of
         ):
             if batch.error is not None:
-                failures.append(batch.error)
+                failures.append(_with_commands(batch.error, target))
             elif batch.receipt is not None:
                 receipt = reporter.finish(batch.receipt, can_resume=Path(batch.path).exists())
                 say_detail(f"{receipt.images} images of {batch.source}: {receipt.level}")
@@ -77,6 +85,14 @@ def resume_all(
         raise failures[0]
     if is_final:  # marked images, and batches that an earlier run delivered, have no receipt here
         await_final(target, receipts, all_blocks=True)
+
+
+def _with_commands(error: CommandError, target: SubmissionTarget) -> CommandError:
+    """Give the gate's refusal of a waiting draft its ways forward."""
+    if isinstance(error, DisclosureRefusedError) and error.saved_as is not None:
+        drop = Step("to discard the draft, run ", drop_command(error.saved_as, target.outbox.data_dir))
+        error.advice = error.ways_forward(changed_command, first=drop)
+    return error
 
 
 def _report(

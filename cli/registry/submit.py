@@ -34,6 +34,7 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
+    advising_commands,
     for_target,
     listing_rows,
     read_predecessor,
@@ -42,7 +43,12 @@ from facechain.cli.common.submit_image_batch import (
     submit_request,
     target_options,
 )
-from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
+from facechain.cli.common.submit_options import (
+    disclose_option,
+    replaces_option,
+    title_option,
+    verbose_receipt_option,
+)
 from facechain.cli.errors import ARGUMENTS, CommandError, ExitCode, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.submission import plan_lines, receipt_lines
@@ -80,7 +86,7 @@ T = TypeVar("T")
             "--skip-damaged",
         ],
         "Your own data set": ["--publish-folder", "--ask", "--register", "--attach", "--terms", "--yes"],
-        "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
+        "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects", "--disclose"],
         "Model": ["--model", "--model-version", "--model-weights"],
         "Node": ["--upload-only", "--api", "--timeout", "--passphrase-file", "--verbose"],
     },
@@ -171,6 +177,7 @@ T = TypeVar("T")
     is_flag=True,
     help="Read and check the batch without signing or sending it. With --verbose, list every path.",
 )
+@disclose_option
 @yes_option
 @model_options
 @api_option
@@ -200,9 +207,9 @@ def submit(
     """Register a batch of images on the chain.
 
     Pass the images with --batch. If you have several keys, use --key to pick one with the submitter or producer
-    role. The images become public, with their metadata, unless you choose one of the privacy options. Registering
-    them as AI-generated cannot be undone, so when run interactively, the command asks for confirmation if something
-    looks like a mistake.
+    role. The images become public, with their metadata, unless you choose one of the privacy options. This cannot
+    be undone, so the command refuses real faces, private metadata and images that you withheld before, unless you
+    pass --disclose. If something looks like a mistake, it asks, and a script needs --yes.
 
     The batch is saved in the outbox of the data directory before it is sent. If the node is down or the
     command is interrupted, continue with --resume. Submitting the same images again returns the existing
@@ -216,21 +223,22 @@ def submit(
         from .upload_copy import upload_files
 
         copy = _check_upload_only(batch, request, resume=resume)
-        return upload_files(copy, request, target, dry_run=dry_run, as_json=as_json)
+        with advising_commands(can_withhold=False):
+            return upload_files(copy, request, target, dry_run=dry_run, as_json=as_json)
     _check_mode(batch, request, resume=resume, dry_run=dry_run, replaces=replaces)
     request = replace(request, replaces=read_predecessor(replaces, target))
     if resume:
         from .resume_submissions import resume_all
 
-        resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
+        resume_all(target, wait=wait, key=key, disclose=request.disclose, as_json=as_json, verbose=verbose)
     elif dry_run:
         request = for_target(replace(request, author=_author(key, target)), target)
-        _dry_run(request, target, as_json=as_json, verbose=verbose)
+        with advising_commands():
+            _dry_run(request, target, as_json=as_json, verbose=verbose)
     else:
         receipt = submit_request(
             replace(request, key_name=default_key(target.data_dir) if key is None else key),
             target,
-            may_ask=not yes and (ask or not as_json),
             must_ask=ask,
             on_receipt=partial(_emit, as_json=as_json, verbose=verbose),
         )
@@ -315,7 +323,7 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
     With the data directory's genesis, it needs neither a valid address nor a valid token.
     """
     from facechain.client.submitting.checks.fixed_details import author_name
-    from facechain.client.submitting.likely_mistakes import likely_mistakes, with_warnings
+    from facechain.client.submitting.likely_mistakes import likely_mistakes
     from facechain.client.submitting.planning import plan_batch, read_request
     from facechain.node.settings.genesis_file import read_genesis
 
@@ -331,8 +339,9 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
                 await client.genesis() if client and request.network is None else read_genesis(genesis_file)
             )
 
+        plan = await plan_batch(client, outbox, folder, request, genesis)
         mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, request))
-        plan = await plan_batch(client, outbox, with_warnings(folder, mistakes), request, genesis)
+        plan = plan.with_mistakes(mistakes)
         return plan, await author_name(client, request.author) if client and request.author else None
 
     plan, name = _with_optional_node(target, check, needs_node=request.network is None)

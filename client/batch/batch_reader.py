@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -36,10 +36,11 @@ from facechain.system.files.file_sources import Source, SubSource
 from .batch_fields import BatchFields
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
-from .image_folder import SizeRun, disclosures_of, read_images_of
+from .image_folder import SizeRun, read_images_of
 from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
+from .private_content import PrivateContent
 from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
 from .recognize_anonymized import model_runs, select_anonymized
 from .watermark_seeds_and_numbers import find_numbers, indices_of
@@ -116,8 +117,8 @@ class BatchFolder:
     """The source for reading the images again, if they were passed as a list. None if they are read from `path`."""
     marked_model: Model | None = None
     """The generator model that the C2PA manifests of all images name, if the batch does not name one itself."""
-    disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """The private data found in the images' metadata, as pairs of (description, names of the files that have it)."""
+    content: PrivateContent = field(default_factory=PrivateContent)
+    """The real faces and the private metadata that were found in the files."""
     has_indices_from_names: bool = False
     """Whether each image is registered under the number in its file name, such as 42 for `00000042.png`.
 
@@ -129,8 +130,6 @@ class BatchFolder:
     """Whether the images are declared only partly AI-generated, as (number of consecutive images, answer) pairs."""
     models: tuple[tuple[int, str], ...] = ()
     """If `model` does not apply to all images: (number of consecutive images, label in `stages`) pairs."""
-    is_seed_random: bool | None = None
-    """False if the author made up the seed from which the images were generated, and None if that is not recorded."""
     file_list: bytes | None = None
     """The paths, sizes and hashes of all files, if the folder is published as it is."""
     image_groups: tuple[ImageGroup, ...] = ()
@@ -142,8 +141,6 @@ class BatchFolder:
     """Warnings about likely mistakes of the author, which the plan and the receipt show."""
     unregistered_in_shards: tuple[str, ...] = ()
     """The paths of the images in shards that the author's patterns keep from being registered."""
-    crop_folders: tuple[str, ...] = ()
-    """The folders with real faces from `facechain crop` that the batch has files of."""
 
     def describe(self, name: str) -> str:
         """Return how messages name one of the batch's images."""
@@ -223,6 +220,7 @@ def read_produced_file(path: Path, name: str, max_bytes: int) -> bytes:
     """Return a file of the produced batch in the folder or archive `path`, or no bytes if it has no such file."""
     with open_source(path, keep_broken=True) as opened:
         source = _produced_in(opened) or opened
+        name = name if name in source.names else _top_folder(source) + name
         return source.read(name, max_bytes=max_bytes) if name in source.names else b""
 
 
@@ -261,6 +259,8 @@ def read_plain_images(
     stages = _stages_beside(source, beside)
     indices = indices_of(names, numbers) if numbers else _indices(names)
     runs = tuple((len(list(run)), seed) for seed, run in groupby(map(seeds.get, names)))
+    crops = origin_of_source(source, source.paths if isinstance(source, ListedImages) else [path]).real_faces
+    private = ((source.describe(image.name), image.disclosures) for image in images if image.disclosures)
     folder = BatchFolder(
         path=path,
         names=names,
@@ -284,7 +284,7 @@ def read_plain_images(
         junk_files=source.junk_files,
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
-        disclosures=disclosures_of(source, images),
+        content=PrivateContent.of(private, crops),
         has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
     if replacement is not None:
@@ -292,10 +292,8 @@ def read_plain_images(
         return replace(folder, public=False, stages=replacement, model=replacement[0].label, models=models)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
     groups = () if isinstance(source, ListedImages) else tuple(group_images(names))
-    crops = origin_of_source(source, source.paths if isinstance(source, ListedImages) else [path]).real_faces
     return _with_marked_model(
-        replace(folder, composites=kinds, image_groups=groups, crop_folders=crops),
-        {image.model for image in images},
+        replace(folder, composites=kinds, image_groups=groups), {image.model for image in images}
     )
 
 
@@ -422,14 +420,13 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         public=public,
         seed=facts.optional_hash("seed"),
         seed_commitment=_commitment(stages),
-        is_seed_random=facts.flag("random_seed") if "random_seed" in content else None,
         micro_batch=facts.number("micro_batch"),
         manifest_hash=facts.hash("manifest_sha256"),
         stages=stages,
         model=facts.reference("model", stages),
         clustering=facts.reference("clustering", stages),
         filter=facts.reference("filter", stages),
-        crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else (),
+        content=PrivateContent(crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else ()),
     )
 
 

@@ -16,6 +16,7 @@ from facechain.system.files.file_sources import Source
 from facechain.system.processes import process_wide_lock
 
 from .batch_rejection import BatchRejected
+from .private_content import private_in
 from .watermark_reading import (
     WatermarkFacts,
     examine_watermark,
@@ -61,6 +62,8 @@ class ImageFacts:
     """Whether the image's metadata says that it is only partly AI-generated."""
     has_covered_faces: bool = False
     """Whether the image is a photograph whose faces `facechain anonymize` only covered."""
+    has_replaced_faces: bool = False
+    """Whether the image's label says that `facechain anonymize` replaced its faces."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,15 +138,17 @@ def _facts(file: _File, pixels: Pixels, phash: bytes) -> ImageFacts:
 
 def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts:
     """Add what the file's metadata says, and the watermark that it declares."""
-    from facechain.media.marks.facts.sensitive_metadata import find_disclosures
+    from facechain.media.marks.origin_label import OriginLabel, read_origin_label
     from facechain.media.marks.source_type_writer import states_composite
 
+    label = read_origin_label(data)
     return replace(
         facts,
         watermark=examine_watermark(data, pixels, facts.pixel_hash),
         model=read_model(data),
         stand_ins=read_stand_ins(data),
-        disclosures=find_disclosures(data),
+        disclosures=private_in(facts.name, data),
         is_composite=states_composite(data),
-        has_covered_faces=states_covered_faces(data),
+        has_covered_faces=label is OriginLabel.COVERED_FACES or states_covered_faces(data),
+        has_replaced_faces=label is OriginLabel.REPLACED_FACES,
     )

@@ -82,7 +82,7 @@ class HashingWorker:
 
 def has_metadata_facts(image: ImageFacts) -> bool:
     """Return whether an image has facts for which `FACTS` has no room, so that the parent must examine it again."""
-    kinds = image.is_composite or image.has_covered_faces
+    kinds = image.is_composite or image.has_covered_faces or image.has_replaced_faces
     return bool(image.watermark or image.model or image.stand_ins or image.disclosures or kinds)
 
 

@@ -94,15 +94,6 @@ def read_images_of(
     )
 
 
-def disclosures_of(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return each kind of private data in the images' metadata, with the names of the files that have it."""
-    found: dict[str, list[str]] = {}
-    for image in images:
-        for what in image.disclosures:
-            found.setdefault(what, []).append(source.describe(image.name))
-    return tuple((what, tuple(names)) for what, names in found.items())
-
-
 def _size(image: ImageFacts) -> tuple[int, int]:
     return image.width, image.height
 

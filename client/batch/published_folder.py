@@ -26,8 +26,6 @@ from facechain.media.files.listed_paths import (
     why_unsafe,
     with_folders,
 )
-from facechain.media.formats.identification import format_of
-from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.system.errors import FileRejected, MissingPackageError
 from facechain.system.files.bounded_read import MAX_FILE_BYTES
 from facechain.system.files.file_names import is_system_file
@@ -35,6 +33,7 @@ from facechain.system.files.file_sources import FolderSource, Source, ZipSource,
 
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
+from .private_content import PrivateContent, in_attachment
 from .secret_checks import check_no_sheet, possible_sheets, refuse_files
 from .sharded_folder import ShardedFolder, find_shards, open_shards
 
@@ -101,7 +100,7 @@ def read_published_folder(
             file_list=listed,
             unregistered_in_shards=tuple(sorted(chosen.intersection(packed))),
             left_out=(*batch.left_out, *own, *withheld),
-            disclosures=(*batch.disclosures, *_disclosures(tree, attached, chosen)),
+            content=PrivateContent.of_all([batch.content, *_private_content(tree, attached)]),
             warnings=(*batch.warnings, *_warnings(path, names, withheld), *_shard_warnings(sharded)),
         )
 
@@ -274,26 +273,14 @@ def _hash_attachments(
     return digests
 
 
-def _disclosures(
-    source: FolderSource | ZipSource, attached: Sequence[str], images: Collection[str]
-) -> list[tuple[str, tuple[str, ...]]]:
-    """Find private data in the metadata of the attached `images`, and in attached `.xmp` files."""
-    from facechain.media.marks.facts.sensitive_metadata import find_disclosures, find_sidecar_disclosures
+def _private_content(source: FolderSource | ZipSource, attached: Sequence[str]) -> Iterator[PrivateContent]:
+    """Examine the metadata of the attached images and `.xmp` files."""
+    from facechain.media.marks.facts.sensitive_metadata import is_sidecar
 
-    def disclosed_by(name: str) -> tuple[str, ...]:
-        is_sidecar = name.lower().endswith(".xmp")
-        if not (is_sidecar or name in images) or _size_of(source, name) > MAX_FILE_BYTES:
-            return ()
-        data = source.read(name)
-        if format_of(data) is None:
-            return find_sidecar_disclosures(data) if is_sidecar else ()
-        return () if has_only_pixels(data) else find_disclosures(data)
-
-    found: dict[str, list[str]] = {}
-    for name in attached:
-        for what in disclosed_by(name):
-            found.setdefault(what, []).append(source.describe(name))
-    return [(what, tuple(files)) for what, files in found.items()]
+    names = (name for name in attached if is_sidecar(name) or is_image(source, name))
+    for name in names:
+        if _size_of(source, name) <= MAX_FILE_BYTES:
+            yield in_attachment(source.describe(name), source.read(name))
 
 
 def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iterator[str]:

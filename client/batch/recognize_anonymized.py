@@ -2,7 +2,7 @@
 
 The anonymised copy has nearly the same perceptual hash as the original photograph. Publishing that hash would
 link the two, so such images are never registered publicly. They are recognised by the record that the command
-leaves in its output folder, or else by their C2PA manifests.
+leaves in its output folder, or else by their labels or C2PA manifests.
 
 Photographs whose faces were only covered get a stage of their own, which names no generative model.
 """
@@ -156,7 +156,9 @@ def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, tuple[St
     marked = [
         image
         for image in found.images
-        if image.has_covered_faces or (image.model and image.model.name == MODEL_NAME)
+        if image.has_covered_faces
+        or image.has_replaced_faces
+        or (image.model and image.model.name == MODEL_NAME)
     ]
     if not marked:
         return None

@@ -7,6 +7,7 @@ from contextlib import nullcontext
 from functools import partial
 from itertools import chain, repeat
 
+from facechain.consensus.base.exit_codes import ExitCode
 from facechain.media.dataset.secret_files import START_BYTES, SecretSearch
 from facechain.media.files.file_origin import may_be_sheet
 from facechain.media.files.image_finder import join_names
@@ -15,6 +16,13 @@ from facechain.system.files.file_sources import Source
 from .batch_reader import BatchFolder
 from .batch_rejection import BatchRejected
 from .open_folder_or_archive import open_source
+
+
+class SheetRefusedError(BatchRejected):
+    """A batch has a sheet of real faces, which nothing can allow."""
+
+    exit_code = ExitCode.REFUSED
+    code: str = "disclosure-refused"
 
 
 def possible_sheets(batch: BatchFolder) -> Iterator[str]:
@@ -31,7 +39,8 @@ def check_no_sheet(source: Source, names: Iterable[str], secrets: SecretSearch) 
         read = partial(source.read, name)
         if reason := secrets.why_secret(name, read()[:START_BYTES], read):
             refused.append(f"{source.describe(name)} ({reason})")
-    refuse_files(refused)
+    if refused:
+        raise SheetRefusedError(f"nothing was published because of {join_names(refused)}")
 
 
 def check_plain_folder(batch: BatchFolder) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -32,8 +32,10 @@ from facechain.client.base.errors import (
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
 from facechain.client.base.node_url import DATA_DIR_VARIABLE
+from facechain.client.submitting.gate.refusal import disclosed_kinds
 from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
+from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.statement_signing import Author
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
@@ -49,16 +51,17 @@ from facechain.media.option_advice import OPTIONAL_WATERMARK, spelled_for
 from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.node.settings.data_dir import DataDir
 
+from .gate_for_images import check_marked
 from .mark_and_queue_image import Markable as Markable  # noqa: PLC0414 - exported
 from .mark_and_queue_image import MarkRequest, mark_and_queue
-from .queue import BacklogLimits, ImageQueue, queue_folder
+from .queue import BacklogLimits, BatchKey, ImageQueue, queue_folder
 from .queue_delivery import QueueKey, QueueSender
 from .recognize_own_images import ASK_SECONDS, OwnImageFinder
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.media.marks.marker import Marker, MarkOptions
+    from facechain.media.marks.marker import MarkedImageData, Marker, MarkOptions
 
 BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
@@ -223,6 +226,7 @@ class AsyncMarkingClient:
         watermark: bool = True,
         options: MarkOptions | None = None,
         idempotency_key: str | None = None,
+        disclose: Iterable[str] = (),
     ) -> MarkedImage:
         """Add a watermark and a signed manifest to an image. Return the file once its registration is queued on disk.
 
@@ -252,8 +256,11 @@ class AsyncMarkingClient:
             idempotency_key: any unique string. For one day, repeating the call with the same idempotency key,
                 image and arguments returns the same file without registering it again. An empty key is
                 ignored.
+            disclose: the kinds of private things to allow, as in `AsyncNodeClient.submit`.
 
         Raises:
+            DisclosureRefusedError: the image is a crop or a sheet of real faces, or would publish private metadata or
+                pixels that you withheld before. Nothing was queued.
             NoWatermarkError: the image cannot carry a watermark.
             UsageError: the image cannot be marked for another reason, or an argument is invalid.
             BacklogFullError: too many images are waiting for the node.
@@ -270,6 +277,7 @@ class AsyncMarkingClient:
                 watermark=watermark,
                 options=options,
                 idempotency_key=idempotency_key,
+                disclose=disclosed_kinds(disclose),
             )
         task = asyncio.create_task(self._mark(parts, image, request))
         self._marking.add(task)
@@ -281,6 +289,18 @@ class AsyncMarkingClient:
 
         def ask_node(question: Callable[[NodeApi], Coroutine[Any, Any, bool]]) -> bool:
             return asyncio.run_coroutine_threadsafe(question(parts.api), loop).result(2 * ASK_SECONDS)
+
+        def check(kind: BatchKey, marked: MarkedImageData) -> None:
+            gate = check_marked(
+                parts.api,
+                Outbox.of(self._data_dir),
+                parts.author,
+                image,
+                marked,
+                kind=kind,
+                disclose=request.disclose,
+            )
+            asyncio.run_coroutine_threadsafe(gate, loop).result()
 
         def work() -> MarkedImage:
             from facechain.media.marks.manifest_builder import Origin
@@ -294,6 +314,7 @@ class AsyncMarkingClient:
                     request,
                     marker,
                     parts.queue,
+                    check=check,
                     limits=self._limits,
                     keep_references=self._keep_references,
                 )

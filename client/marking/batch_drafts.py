@@ -16,7 +16,7 @@ from facechain.consensus.image_records import Record, Records
 from facechain.consensus.withhold_or_erase_requests import Publication
 
 if TYPE_CHECKING:
-    from .queue import ImageQueue, PendingBatch
+    from .queue import BatchKey, ImageQueue, PendingBatch
 
 
 def draft_of(
@@ -27,16 +27,27 @@ def draft_of(
     `images` has each image's record (its exact hashes) and perceptual hash. `author` is the public key that
     will sign.
     """
-    records, kind = Records.of(record for record, _ in images), batch.kind
+    return draft_of_images(batch.kind, batch.size, batch.seed, images, author)
+
+
+def draft_of_images(
+    kind: BatchKey,
+    size: tuple[int, int],
+    seed: bytes | None,
+    images: list[tuple[Record, bytes]],
+    author: bytes,
+) -> tuple[Draft, Records, tuple[bytes, ...]]:
+    """Do the work of `draft_of` for images that need not be queued yet."""
+    records = Records.of(record for record, _ in images)
     folder = BatchFolder(
         path=Path(),
         names=(),
-        width=batch.size[0],
-        height=batch.size[1],
+        width=size[0],
+        height=size[1],
         records=records,
         phashes=tuple(phash for _, phash in images),
         public=kind.publication is not Publication.PRIVATE,
-        seed=batch.seed,
+        seed=seed,
         seed_commitment=None,
         micro_batch=0,
         manifest_hash=sha256(records.packed),

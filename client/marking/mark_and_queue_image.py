@@ -42,6 +42,7 @@ class MarkRequest:
     watermark: bool
     options: MarkOptions | None
     idempotency_key: str | None
+    disclose: frozenset[str] = frozenset()
 
     def identity(self, size: tuple[int, int]) -> str:
         """Return the text that must be equal in a retry of this request, for an image of this size.
@@ -92,10 +93,14 @@ def mark_and_queue(
     marker: Marker,
     queue: ImageQueue,
     *,
+    check: Callable[[BatchKey, MarkedImageData], object],
     limits: BacklogLimits,
     keep_references: bool,
 ) -> MarkedImage:
-    """Label an image as AI-generated, and return the new file once its registration is safely queued on disk."""
+    """Label an image as AI-generated, and return the new file once its registration is safely queued on disk.
+
+    `check` may refuse the marked file before it is queued.
+    """
     checked, repeatable = _check(marker, image, request.format, request.quality), None
     if request.idempotency_key:
         repeatable = RepeatableRequest(
@@ -119,6 +124,7 @@ def mark_and_queue(
             seed, number = marked.seed, split_code(marked.watermark)[1]
     if marked.is_composite:  # the marker may have found the watermark of a composite in the pixels
         kind = replace(kind, is_composite=True)
+    check(kind, marked)
     entry = _entry(marked, kind, seed, number, keep_references=keep_references)
     result = MarkedImage(
         data=marked.data,

@@ -29,12 +29,16 @@ from facechain.client.submitting.uploads.thumbnails import send_references
 from facechain.client.submitting.uploads.upload_result import (
     KEPT_BACK,
     LABELS_ERASED,
+    NOT_PUBLISHED,
     PRIVATE,
     UploadResult,
     UploadState,
 )
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.disclosure import Disclosure
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.last_start import is_own_api
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -43,6 +47,10 @@ if TYPE_CHECKING:
 
     from .prepared_batch import BatchProgress, PreparedBatch
 
+NO_PREVIEWS: Final = (
+    "no comparison copies were sent, because the node is not this data directory's own. Without them, it cannot "
+    "confirm a visual match. If its operator may see the images, submit them again with --disclose previews"
+)
 _INTERRUPTED: Final = "the upload was interrupted"
 
 
@@ -165,6 +173,10 @@ class BatchUpload:
             *(part.payload.records.file_hashes() for part in self.batch.parts if part.records_root in erased)
         )
         if draft.publication is Publication.UNPUBLISHED:
+            if not await in_thread(self._may_send_previews):
+                self.result = UploadResult(skipped=NOT_PUBLISHED, references=0)
+                self.progress.warnings.append(NO_PREVIEWS)
+                return
             files = frozenset(self.batch.saved.records().file_hashes()) - erased - self._removed()
             sent = await send_references(
                 self.client, draft, files, self.folder, self.author(), is_repeat=self._is_repeat
@@ -186,6 +198,12 @@ class BatchUpload:
         )
         self.result = UploadResult.from_json(sent)
         await self._send_labels(erased)
+
+    def _may_send_previews(self) -> bool:
+        """Return whether the node may see small copies of unpublished images, as only the author's own may by default."""
+        if Disclosure.PREVIEWS in self.batch.draft.disclose:
+            return True
+        return is_own_api(DataDir(root=self.batch.outbox.data_dir), self.client.api)
 
     async def _send_labels(self, erased: frozenset[bytes]) -> None:
         """Upload the labels that the batch publishes, unless one of its files is among the `erased`."""

@@ -1,7 +1,7 @@
 """Detects an author's likely mistakes before a batch is signed, because a registration cannot be undone.
 
-Nothing here refuses a batch. At a terminal, the command asks the user to confirm, and a script gets the
-warnings. These checks only guard against the author's own mistakes. They therefore trust the node's answers,
+Some need the author's yes, and the others are only noted. What is private is not asked about: the gate refuses it.
+These checks only guard against the author's own mistakes. They therefore trust the node's answers,
 and are skipped if the node does not answer.
 """
 
@@ -22,19 +22,19 @@ from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.links import batch_link
 from facechain.client.base.versions import newer_version
-from facechain.client.batch.apply_privacy_level import disclosure_warnings
 from facechain.client.batch.published_folder import matching_names
 from facechain.client.batch.stated_details import has_fixed_terms
 from facechain.client.submitting.checks.earlier_claims import still_claimed
 from facechain.client.submitting.checks.erased_pixels import erased_pixel_warnings
-from facechain.client.submitting.checks.private_images import find_private_image
-from facechain.client.submitting.checks.public_names import unregistered_names
 from facechain.client.submitting.checks.renamed_stages import earlier_stages
 from facechain.client.submitting.checks.withdrawn_models import known_stages
+from facechain.client.submitting.gate.candidate import is_kept_back
+from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
+from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import is_provable
@@ -48,10 +48,10 @@ from facechain.media.dataset.image_groups import (
     describe_groups,
     group_images,
 )
-from facechain.media.dataset.local_names import LocalName, local_names
 from facechain.media.dataset.title import safe_title, title_in
-from facechain.media.files.file_origin import real_faces_warning
+from facechain.media.disclosure import Disclosure
 from facechain.media.files.listed_paths import paths_matching
+from facechain.media.option_advice import SAY_YES
 from facechain.system.errors import FileRejected
 
 from .batch_parts import all_parts, stage_details
@@ -61,6 +61,7 @@ from .predecessor import find_predecessor
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.gate.candidate import Candidate
     from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
     from .request import SubmitRequest
@@ -81,9 +82,7 @@ class LikelyMistake:
     options: tuple[tuple[str, str | None], ...] = ()
     """The options of `submit`, with their values, that follow from an earlier version of the batch."""
     is_asked_about: bool = True
-    """Whether the user is asked to confirm. Otherwise the warning only informs."""
-    is_about_privacy: bool = False
-    """Whether something private would become public. The user is then asked even if the output goes to a file."""
+    """Whether the batch needs a yes. Otherwise going on harms nobody, and the warning only informs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,44 +103,42 @@ class _EarlierVersion:
         found, title = [], safe_title(title_in(self.details) or "")
         if title and not has_title:
             warning = f'the earlier version has the title "{title}", but this one has none'
-            found.append(LikelyMistake(warning=warning, options=(("--title", title),)))
+            found.append(LikelyMistake(warning=warning, options=(("--title", title),), is_asked_about=False))
         if self.terms and not has_terms:
             warning = f'the earlier version has the terms "{self.terms}", but this one has none'
             options = (("--terms", self.terms),) if takes_terms else ()
-            found.append(LikelyMistake(warning=warning, options=options))
+            found.append(LikelyMistake(warning=warning, options=options, is_asked_about=False))
         return found
 
 
 async def likely_mistakes(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, request: SubmitRequest
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    request: SubmitRequest,
+    candidate: Candidate | None = None,
 ) -> list[LikelyMistake]:
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
     # Both look at the folder as it was read, because the draft adds stages.
     takes_terms, found = not has_fixed_terms(folder), _unprovable_portraits(folder)
-    folder, draft = await in_thread(draft_batch, folder, request)
+    folder, draft = await in_thread(draft_batch, outbox, folder, request)
     erased: list[str] = []
     with suppress(ClientError):
-        erased = await erased_pixel_warnings(client, outbox, folder, draft)
-    disclosures = [
-        *real_face_mistakes(folder.crop_folders),
-        *_published_positions(folder, draft),
-        *_unreliable_filter(folder),
-        *await _name_mistakes(client, outbox, draft),
-    ]
-    private = [] if request.has_new_images else await _private_images(client, outbox, folder, draft)
+        erased = await erased_pixel_warnings(client, outbox, folder, draft, candidate)
+    of_stages = [*_unreliable_filter(folder), *await _name_mistakes(client, outbox, draft)]
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
-    if not (needs_all_checks or disclosures or private):
+    if not (needs_all_checks or of_stages):
         return []
     saved = await in_thread(_signed_batches, outbox, draft)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
-    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *disclosures]
+    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *of_stages]
     if repeated:  # another key does sign anew
         return [] if any(earlier.author == draft.author for earlier in repeated) else of_files
     if not needs_all_checks:
-        return [*disclosures, *private]
+        return of_stages
     found += of_files
-    found += await _more_public_version(client, outbox, folder, draft, saved) or private
+    found += await _more_public_version(client, outbox, folder, draft, saved)
     if same:
         return found
     with suppress(ClientError):
@@ -155,7 +152,9 @@ async def likely_mistakes(
                 "readers to this batch, and withdrawing the earlier batch will withdraw the images they "
                 "share from both"
             )
-            found.append(LikelyMistake(warning=warning, options=(("--replaces", link),)))
+            found.append(
+                LikelyMistake(warning=warning, options=(("--replaces", link),), is_asked_about=False)
+            )
     is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
     if is_advised or len(folder.image_groups) <= 1:
         return found
@@ -186,18 +185,27 @@ async def planned_version_mistakes(
     return [replace(item, options=()) if ("--unpublished", None) in item.options else item for item in found]
 
 
+def refuse_unconfirmed(mistakes: Sequence[LikelyMistake]) -> None:
+    """Raise NotConfirmedError if any of these mistakes needs a yes, which a program cannot be asked for."""
+    if asked := [mistake.warning for mistake in mistakes if mistake.is_asked_about]:
+        raise NotConfirmedError(
+            f"nothing was signed, because {'; and '.join(asked)}",
+            advice=Step("to sign it as it is, ", SAY_YES),
+        )
+
+
 def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
     """Return the batch with the warnings of these mistakes, to be shown in its plan and its receipt."""
     return replace(folder, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
 
 
 def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:
-    """Return the outbox's signed batches for the draft's network, oldest first."""
+    """Return the outbox's signed batches for the draft's network, oldest first, with their last choice of uploading."""
     found = []
     for batch in outbox.batches():
         with suppress(CheckFailedError, OSError):
             if batch.is_signed and draft.network in {None, (earlier := batch.draft()).network}:
-                found.append((batch, earlier))
+                found.append((batch, replace(earlier, with_objects=not is_kept_back(batch))))
     return found
 
 
@@ -231,18 +239,6 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     )
 
 
-def _published_positions(folder: BatchFolder, draft: Draft) -> list[LikelyMistake]:
-    """Return a warning if nodes would publish files with a GPS position.
-
-    Prompts and workflows are not asked about, because their authors often publish them on purpose.
-    """
-    if not (folder.disclosures and draft.with_objects and draft.publication is Publication.PUBLISHED):
-        return []
-    from facechain.media.marks.facts.sensitive_metadata import POSITIONS
-
-    return [LikelyMistake(warning=warning) for warning in disclosure_warnings(folder, POSITIONS)]
-
-
 def _unreliable_filter(folder: BatchFolder) -> list[LikelyMistake]:
     """Warn if the batch's release filter recorded that it could have missed copies of real faces."""
     is_unreliable = any(
@@ -251,26 +247,9 @@ def _unreliable_filter(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=UNRELIABLE_COMPARISON)] if is_unreliable else []
 
 
-def real_face_mistakes(folders: Sequence[str]) -> list[LikelyMistake]:
-    """Return the warning about folders with real faces from `facechain crop`, if there are any."""
-    return [LikelyMistake(warning=real_faces_warning(folders), is_about_privacy=True)] if folders else []
-
-
-def local_name_mistake(name: LocalName, *, is_private: bool, renaming: str | None = None) -> LikelyMistake:
-    """Return the notice that a name from a local path becomes public. Only a private batch is asked about."""
-    return LikelyMistake(
-        warning=name.warning(renaming), is_asked_about=is_private, is_about_privacy=is_private
-    )
-
-
 async def _name_mistakes(client: NodeApi, outbox: Outbox, draft: Draft) -> list[LikelyMistake]:
-    """Warn about the names of the model and its data: those from local paths, and those that replace public ones."""
-    # A produced batch does not record who named its model, but `produce` has given the notice.
-    names = local_names(draft.stages, is_model_chosen=draft.micro_batch > 0)
-    found = [
-        local_name_mistake(name, is_private=not draft.public)
-        for name in await in_thread(unregistered_names, outbox, draft.network, names)
-    ]
+    """Warn if the model or its data is already registered under another name."""
+    found: list[LikelyMistake] = []
     if draft.author and any(stage.stage_type is StageType.TRAINING for stage in draft.stages):
         with suppress(ClientError):
             network = draft.network or (await client.status()).network_id
@@ -298,23 +277,6 @@ def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=warning, is_asked_about=False)]
 
 
-async def _private_images(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft
-) -> list[LikelyMistake]:
-    """Warn if the batch has images that this data directory submitted as private or encrypted."""
-    if (image := await find_private_image(client, outbox, folder, draft)) is None:
-        return []
-    was, option = ("encrypted", "--encrypt") if image.is_encrypted else ("private", "--private")
-    warning = (
-        f"this batch has images that were submitted as {was}, such as {folder.describe(image.name)}, and "
-        f"makes them more public{', along with its seed' if draft.seed else ''}. To prevent this, "
-    )
-    if folder.file_list is not None:  # a published folder cannot be private
-        return [LikelyMistake(warning=f"{warning}move them out of the folder", is_about_privacy=True)]
-    warning += f"pass {option} to `facechain submit`"
-    return [LikelyMistake(warning=warning, options=((option, None),), is_about_privacy=True)]
-
-
 async def _more_public_version(
     client: NodeApi,
     outbox: Outbox,
@@ -324,10 +286,12 @@ async def _more_public_version(
 ) -> list[LikelyMistake]:
     """Warn if the batch shows more than the one that it replaces, or than earlier ones from the same folder."""
     planned, is_uploaded = draft.publication, draft.with_objects
+    if Disclosure.WITHHELD in draft.disclose:
+        return []
     if draft.replaces is not None:
         return await _privacy_mistakes(client, outbox, draft.replaces, planned, is_uploaded=is_uploaded)
     before = await in_thread(_most_public_of_folder, folder, saved) if folder.image_groups else None
-    if before is None or not before.public:  # private images are found by their pixels, wherever they are
+    if before is None or before.publication is not Publication.PUBLISHED:  # the gate finds withheld images
         return []
     return _more_public(None, before, planned, is_uploaded=is_uploaded)
 
@@ -353,7 +317,6 @@ def _more_public(
         LikelyMistake(
             warning=f"{warning}. To prevent this, pass {option}",
             options=((option, None),),
-            is_about_privacy=True,
         )
     ]
 
@@ -528,7 +491,7 @@ async def _earlier_link(
     if not folder.image_groups:  # it was produced, and never changes
         return None
     part = await in_thread(_saved_from_same_folder, folder, draft, saved)
-    if part is None and draft.file_list is not None and draft.author and not folder.crop_folders:
+    if part is None and draft.file_list is not None and draft.author:
         part = await _registered_with_same_images(client, folder, draft)
     if part is None:
         return None

@@ -19,6 +19,9 @@ from facechain.client.batch.secret_checks import check_plain_folder
 from facechain.client.batch.stated_details import with_details, with_model, with_terms, with_title
 from facechain.client.submitting.checks.daily_quota import quota_warnings
 from facechain.client.submitting.checks.produced_batch_checks import check_planned_batch
+from facechain.client.submitting.checks.public_names import with_public_names
+from facechain.client.submitting.gate.candidate import Candidate
+from facechain.client.submitting.gate.checks import try_gate
 from facechain.client.submitting.outbox.seed_uses import own_secrets
 from facechain.client.submitting.outbox.store import Draft, Outbox
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
@@ -38,6 +41,7 @@ if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
 
     from .delivery import Progress
+    from .likely_mistakes import LikelyMistake
     from .request import SubmitRequest
 
 
@@ -77,13 +81,17 @@ class BatchPlan:
     registered: tuple[tuple[str, int], ...] = ()
     """The images of an ordinary folder that would be registered as AI-generated, as patterns with counts."""
     likely_mistakes: tuple[str, ...] = ()
-    """The warnings that `facechain submit` would ask the user to confirm when run interactively."""
+    """What looks like a mistake. Some of these need a yes before the batch is signed."""
     attached: tuple[tuple[str, int], ...] = ()
     """The files that would be published without being registered, as names or patterns with their counts."""
 
     def with_warnings(self, further: Sequence[str]) -> BatchPlan:
         """Return the plan with additional warnings."""
         return replace(self, warnings=(*self.warnings, *further))
+
+    def with_mistakes(self, mistakes: Sequence[LikelyMistake]) -> BatchPlan:
+        """Return the plan with the warnings about these likely mistakes."""
+        return replace(self, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
 
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""
@@ -134,12 +142,16 @@ def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
     return batch
 
 
-def draft_batch(folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
+def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
     """Apply a request's choices, such as the generator's name and the privacy level, to a batch of images.
 
     Return the updated batch, and the unsigned description that is saved to disk before submitting.
     """
-    folder = with_model(folder, None if request.model is None else Model.of(request.model))
+    # A produced batch does not record who named its model, but `produce` has seen to that.
+    stages = with_public_names(outbox, request.network, folder.stages, is_model_chosen=folder.micro_batch > 0)
+    folder = with_model(
+        replace(folder, stages=stages), None if request.model is None else Model.of(request.model)
+    )
     folder = with_title(with_terms(folder, request.terms), request.title)
     if folder.file_list is not None:
         is_withheld = request.is_private or request.unpublished or not folder.public
@@ -149,9 +161,7 @@ def draft_batch(folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolde
     if request.replaces is not None:  # `predecessor.with_predecessor` corrects both details
         details = {REPLACES_DETAIL: request.replaces.hex(), NUMBER_DETAIL: "2"}
         folder = with_details(folder, details, option="--replaces")
-    folder = apply_publication(
-        folder, private=request.is_private, unpublished=request.unpublished, upload=request.upload
-    )
+    folder = apply_publication(folder, private=request.is_private, unpublished=request.unpublished)
     return folder, draft_of(folder, request)
 
 
@@ -195,6 +205,7 @@ def draft_of(folder: BatchFolder, request: SubmitRequest) -> Draft:
         sealed=request.encrypt,
         seeds=folder.seeds,
         models=models,
+        disclose=request.disclose,
     )
 
 
@@ -216,8 +227,9 @@ async def plan_batch(
     find_genesis: Callable[[], Awaitable[Genesis]],
 ) -> BatchPlan:
     """Check a batch for a dry run, and summarise what submitting it would register. This works without a node."""
-    folder, draft = draft_batch(folder, request)
+    folder, draft = draft_batch(outbox, folder, request)
     await check_planned_batch(client, outbox, draft, folder.records)
+    await try_gate(Candidate.of_folder(client, outbox, folder, draft, request))
     genesis = await find_genesis()
     parts = await in_thread(split, draft, folder.records, folder.phashes, genesis.params)
     delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)
@@ -244,5 +256,4 @@ async def plan_batch(
         folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
         registered=counted_images(folder.image_groups),
         attached=attached_folders(folder),
-        likely_mistakes=folder.likely_mistakes,
     ).with_warnings(delays)

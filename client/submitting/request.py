@@ -33,6 +33,7 @@ class SubmitRequest:
     unpublished: bool = False
     upload: bool = True
     wait: int = 0
+    disclose: frozenset[str] = frozenset()
     yes: bool = False
     """Whether the author has answered yes in advance to the questions about likely mistakes."""
     author: bytes = b""

@@ -7,14 +7,14 @@ producer and the Python client all call `Submitter.send`, from which the whole o
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from facechain.client.base.asyncio_bridge import ResultT, in_thread
-from facechain.client.base.errors import ClientError, UnreachableError, UsageError
+from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError, UsageError
 from facechain.client.submitting.checks.fixed_details import (
     TitleFixedError,
     check_reused_terms,
@@ -22,7 +22,12 @@ from facechain.client.submitting.checks.fixed_details import (
     terms_are_fixed,
 )
 from facechain.client.submitting.checks.produced_batch_checks import check_produced_batch
+from facechain.client.submitting.checks.public_names import with_public_names
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
+from facechain.client.submitting.gate.checks import pass_gate, try_gate
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError
+from facechain.client.submitting.gate.withheld_pixels import replace_more_public_drafts
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
 from facechain.client.submitting.outbox.store import BatchBusyError, drop_command
 from facechain.client.submitting.uploads.file_upload import max_file_bytes
@@ -37,6 +42,7 @@ from .delivery import BatchDelivery, Progress
 from .likely_mistakes import (
     LikelyMistake,
     likely_mistakes,
+    refuse_unconfirmed,
     with_warnings,
 )
 from .planning import draft_batch, read_request
@@ -87,8 +93,13 @@ class Submitter:
 
     The first key also signs any unfinished batches of the older ones.
     """
-    ask: Callable[[BatchFolder, Sequence[LikelyMistake]], object] = lambda _folder, _mistakes: None
-    """Shows the author a batch's likely mistakes. If it raises an error, nothing is saved or signed."""
+    ask: Callable[[BatchFolder, Sequence[LikelyMistake]], object] | None = None
+    """Shows the author a batch's likely mistakes. If it raises an error, nothing is saved or signed.
+
+    Without it, a batch whose mistakes need a yes is refused, unless the request has given that.
+    """
+    disclose: frozenset[str] = frozenset()
+    """The kinds that `deliver` adds to those that were saved with a batch."""
     run_blocking: RunBlocking = in_thread
     """Runs the reading of the images and `ask`."""
 
@@ -96,8 +107,8 @@ class Submitter:
         """Register the images of a request, and return the receipt.
 
         1. Read and hash the images.
-        2. Check them for the author's likely mistakes.
-        3. Ask the author.
+        2. Pass the gate, which refuses to make anything private public.
+        3. Ask the author about likely mistakes.
         4. Save the draft in the outbox. From here on, an interrupted submission can be resumed.
         5. Sign each statement, save it, and send it.
         6. Upload the files.
@@ -105,22 +116,28 @@ class Submitter:
         8. Save the receipt.
 
         A resumed batch and a marking client's batch begin at step 5, so `deliver` takes the last four steps for all
-        three. `BatchDelivery.run` has a line for each.
+        three. It passes the gate first, unless that is done. `BatchDelivery.run` has a line for each step.
         """
-        folder = await self.run_blocking(read_request, request, self.on_progress)  # 1
-        mistakes = await likely_mistakes(self.client, self.outbox, folder, request)  # 2
-        await self.run_blocking(self.ask, folder, mistakes)  # 3
-        folder, draft = await self._draft(with_warnings(folder, mistakes), request)  # 4
+        as_read = await self.run_blocking(read_request, request, self.on_progress)  # 1
+        folder, draft = await self._draft(as_read, request)
+        candidate = Candidate.of_folder(self.client, self.outbox, folder, draft, request)
+        has_passed = await try_gate(candidate)  # 2
+        mistakes = await likely_mistakes(self.client, self.outbox, as_read, request, candidate)  # 3
+        if self.ask is not None:
+            await self.run_blocking(self.ask, as_read, mistakes)
+        elif not request.yes:
+            refuse_unconfirmed(mistakes)
+        folder = with_warnings(folder, mistakes)
         submitter = self
         if not self.lineage and (lineage := await keys_back_to_author(self.client, folder, draft)):
             submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])
         receipt = None
         while receipt is None:
-            batch = await self._save(folder, draft, request)
+            batch = await self._save(folder, draft, request)  # 4
             with suppress(BatchDroppedError):  # by a submission of the same images, which failed
                 # 5 to 8
                 receipt = await submitter.deliver(
-                    batch, wait=request.wait, folder=folder, upload=request.upload
+                    batch, wait=request.wait, folder=folder, upload=request.upload, has_passed=has_passed
                 )
         if request.terms:
             await check_reused_terms(self.client, batch, draft, receipt)
@@ -139,7 +156,7 @@ class Submitter:
             from .replacement_face_provenance import with_stand_in_source
 
             folder = await with_stand_in_source(self.client, folder)
-        folder, draft = draft_batch(folder, request)
+        folder, draft = await in_thread(draft_batch, self.outbox, folder, request)
         if self.on_warning is not None:
             for warning in folder.warnings:
                 self.on_warning(warning)
@@ -152,6 +169,9 @@ class Submitter:
         records = await self._encrypted_records(folder) if draft.is_encrypted else folder.records
         keep = partial(self.outbox.keep, draft, records, folder.phashes, folder.file_list)
         batch = await in_thread(keep)
+        await in_thread(replace_more_public_drafts, self.outbox, draft, records)
+        with suppress(CheckFailedError, OSError):  # another submission may have dropped it
+            await in_thread(_keep_choices, batch, draft)
         if request.terms and batch.draft().terms != draft.terms:
             if batch.is_signed:
                 raise terms_are_fixed(draft)
@@ -180,24 +200,36 @@ class Submitter:
         return await in_thread(encrypted_records, folder, self.open_key(), limit)
 
     async def deliver(
-        self, batch: OutboxBatch, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
+        self,
+        batch: OutboxBatch,
+        *,
+        wait: int,
+        folder: BatchFolder | None = None,
+        upload: bool | None = None,
+        has_passed: bool = False,
     ) -> SubmissionReceipt:
         """Sign and send `batch` from the on-disk queue, and wait for `wait` confirmations.
 
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
-        files; None keeps the choice of the last submission.
+        files; None keeps the choice of the last submission. `has_passed` says that the gate has just passed it.
 
         If another task or process is sending the batch, a new submission (one with `folder`) waits for its turn.
         Any other call fails at once, so that resuming can go on to the next batch.
         """
         try:
-            return await self._deliver(batch, wait=wait, folder=folder, upload=upload)
+            return await self._deliver(batch, wait=wait, folder=folder, upload=upload, has_passed=has_passed)
         except ClientError as error:
             error.is_batch_kept = self.outbox.has_waiting(batch)
             raise
 
     async def _deliver(
-        self, batch: OutboxBatch, *, wait: int, folder: BatchFolder | None, upload: bool | None
+        self,
+        batch: OutboxBatch,
+        *,
+        wait: int,
+        folder: BatchFolder | None,
+        upload: bool | None,
+        has_passed: bool,
     ) -> SubmissionReceipt:
         warn = self.on_warning or _log.warning
         delivery = BatchDelivery(
@@ -216,7 +248,8 @@ class Submitter:
         turn_seconds = 0 if folder is None else self.timeout_seconds
         try:
             async with batch_lock(batch, timeout_seconds=turn_seconds, on_warning=warn):
-                return await self._run(delivery, batch, wait)
+                gate = None if has_passed else partial(self._pass_gate, batch, folder, upload=upload)
+                return await self._run(delivery, batch, wait, gate)
         except TitleFixedError:
             _discard(batch)  # nothing of it is signed, and it can never be sent
             raise
@@ -237,15 +270,48 @@ class Submitter:
                 )
             raise
 
-    async def _run(self, delivery: BatchDelivery, batch: OutboxBatch, wait: int) -> SubmissionReceipt:
+    async def _run(
+        self,
+        delivery: BatchDelivery,
+        batch: OutboxBatch,
+        wait: int,
+        gate: Callable[[], Awaitable[None]] | None,
+    ) -> SubmissionReceipt:
         try:
             await self._check_unsent(batch)
+            if gate is not None:
+                await gate()
             return await delivery.run(wait=wait)
         except ClientError as error:
             receipt = delivery.receipt
             is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
             self.on_failure(error, receipt if is_begun else None)
             raise
+
+    async def _pass_gate(
+        self, batch: OutboxBatch, folder: BatchFolder | None, *, upload: bool | None
+    ) -> None:
+        """Check a saved batch that is unsigned, or whose files were kept back until now."""
+        saved = await in_thread(batch.draft)
+        if saved.is_from_marking_client:  # its images were checked before `mark` returned them
+            return
+        draft = replace(saved, disclose=saved.disclose | self.disclose)
+        if not batch.is_signed or (upload and is_kept_back(batch)):
+            planned = draft if upload is None else replace(draft, with_objects=upload)
+            if folder is None:
+                candidate = await in_thread(Candidate.of_saved, self.client, self.outbox, batch, planned)
+            else:
+                candidate = Candidate.of_folder(self.client, self.outbox, folder, planned, SubmitRequest())
+            try:
+                await pass_gate(candidate)
+            except DisclosureRefusedError as error:
+                error.saved_as = None if batch.is_signed else batch.path.name
+                raise
+        if not batch.is_signed and not any(batch.path.glob("*.statement")):
+            rename = partial(with_public_names, is_model_chosen=draft.micro_batch > 0)
+            draft = replace(draft, stages=await in_thread(rename, self.outbox, draft.network, draft.stages))
+        if draft != saved:
+            await in_thread(batch.keep_draft, draft)
 
     async def _check_unsent(self, batch: OutboxBatch) -> None:
         if batch.receipt() is not None:
@@ -255,6 +321,17 @@ class Submitter:
         except UsageError as error:
             error.advice = Step(f"delete {batch.path}; then ", advice_of(error) or "", kind=StepKind.DISCARDS)
             raise
+
+
+def _keep_choices(batch: OutboxBatch, draft: Draft) -> None:
+    """Save the choices of a repeated submission, so that resuming follows them and not those of the first."""
+    saved = batch.draft()
+    if batch.is_signed:
+        wanted = replace(saved, disclose=saved.disclose | draft.disclose)
+    else:
+        wanted = replace(saved, disclose=draft.disclose, with_objects=draft.with_objects)
+    if wanted != saved:
+        batch.keep_draft(wanted)
 
 
 def _discard(batch: OutboxBatch) -> None:

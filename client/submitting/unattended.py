@@ -75,7 +75,7 @@ class UnattendedSubmitter:
         The key's earlier batches are first sent again if the chain has lost them.
 
         Raises:
-            ClientError: the batch is not delivered yet. Unless that is a `UsageError`, call this again later.
+            ClientError: the batch is not delivered yet. Unless that is a `UsageError` or a refusal by the gate, call this again later.
         """
         status = await client.status()
         has_lost_blocks = bool(status.content.get("lost_final_blocks"))
@@ -87,6 +87,7 @@ class UnattendedSubmitter:
             open_key=lambda: self.key,
             timeout_seconds=self.timeout_seconds,
             on_warning=self._warn,
+            disclose=self.request.disclose,
             lineage=(self.key.public, *await predecessors(client, self.key.public)),
         )
         if not has_lost_blocks:

@@ -23,6 +23,7 @@ def generate_folder(
     indices: range,
     copies: CopyOptions,
     on_image: Callable[[], object],
+    is_seed_guessable: bool = False,
 ) -> tuple[WrittenImages, ImageTerms | None]:
     """Generate images into `out`. Return their summary, and their terms if the generator's records state any.
 
@@ -34,7 +35,7 @@ def generate_folder(
     )
     stages = generation_only(model_stages, written=written, loaded=loaded, renderer=renderer, copies=copies)
     terms = ImageTerms.of(stages)
-    write_stages(out, stages)
+    write_stages(out, stages, is_seed_guessable=is_seed_guessable)
     record_hashes(out, has_table=renderer.portraits is not None)
     write_terms(out, terms)
     return written, terms

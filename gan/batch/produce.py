@@ -27,7 +27,7 @@ from facechain.gan.clusters.clustering import (
     cluster_features,
 )
 from facechain.gan.clusters.face_attributes import FaceFeatures
-from facechain.gan.clusters.files import write_clustering
+from facechain.gan.clusters.files import label_sheets, write_clustering
 from facechain.gan.clusters.image_features import PIXEL_SPACE, ClusterBy, open_features
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.face_framing import SAMPLE_IMAGES
@@ -47,7 +47,7 @@ from facechain.media.dataset.layout import CLUSTERING_FOLDER
 from facechain.media.errors import MarkError
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
-from facechain.system.files.synced import make_folders
+from facechain.system.files.synced import close_to_others, make_folders
 from facechain.system.workers.worker_calls import WorkerCalls
 
 from .data_set import check_publishable, write_data_set, write_title
@@ -200,6 +200,8 @@ class BatchJob:
                 spool, log = stack.enter_context(run.candidate_files())
             building = building_folder(out) if damaged is None else damaged.repairing(self.settings.store)
             folder = stack.enter_context(building)
+            if not self.options.public:
+                close_to_others(folder)
             batch = self._steps(folder, engine, spool, log)
             if run is not None:
                 run.save_written(
@@ -336,6 +338,8 @@ class BatchJob:
         write_records(folder, encoded, labels=labels, facts=facts)
         names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
+        if facts.has_real_faces:
+            label_sheets(folder / CLUSTERING_FOLDER)
         columns = self.annotate(folder)
         final_facts, published_labels = write_data_set(
             folder,

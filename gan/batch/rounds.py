@@ -210,6 +210,8 @@ class ProducerNode(Generic[ReceiptT]):
     """Called whenever `keep` has been applied."""
     passing_errors: tuple[type[Exception], ...] = ()
     """The errors of `deliver` and `check_model` that waiting can resolve."""
+    final_errors: tuple[type[Exception], ...] = ()
+    """The exceptions to `passing_errors`."""
     on_wait: Callable[[Exception], object] = lambda _: None
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], object] = time.sleep
@@ -366,6 +368,8 @@ class ProducerNode(Generic[ReceiptT]):
 
     def _can_pass(self, error: BaseException) -> bool:
         """Return whether an error comes from a node, a signer, a store or a disk, and not from a wrong option or path."""
+        if isinstance(error, self.final_errors):
+            return False
         if isinstance(error, OSError):
             return error.errno in _PASSING_ERRNOS or isinstance(error, ConnectionError | TimeoutError)
         cause = error.__cause__

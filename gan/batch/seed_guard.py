@@ -45,11 +45,6 @@ class SeedGuard:
         options = self.description.options
         if not options.public:
             self._keep_seed()
-            if any(use.public for use in self.seeds.uses(self.seed)):
-                self.settings.warn(
-                    "this seed has already been used for a public batch. Anyone who has that batch can "
-                    "generate this one"
-                )
             return []
         return self._guard_public(out)
 
@@ -82,10 +77,6 @@ class SeedGuard:
                     "was used for a private batch, stop and add --private"
                 )
         if not is_known or any(use.public for use in submitted):
-            return []
-        # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
-        if options.is_seed_random is False and not options.first:
-            self.settings.warn(PRIVATE_SEED)
             return []
         revealed = self.seeds.revealed_by(self._use(options.first + options.count), self.seed, submitted)
         # Rejected candidates and duplicates are replaced, so such a batch has more people than its count says.

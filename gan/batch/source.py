@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final, Self
 
 from facechain.consensus.audit.model_terms import joined_terms
-from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.reading_rules import LATEST_RULES
@@ -34,9 +33,7 @@ from facechain.gan.recognition.face_reader import sample_images
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
-from facechain.media.dataset.local_names import NEUTRAL_NAME, LocalName, local_names
 from facechain.media.marks.generator_model import Model
-from facechain.system.command_lines import join_words
 from facechain.system.errors import ExplainedError
 
 from .provenance import declare_model
@@ -103,31 +100,6 @@ class BatchSource:
     def real_faces(self) -> tuple[str, ...]:
         """The folders with real faces from `facechain crop` that images come from."""
         return self.loaded.real_faces if isinstance(self.loaded, ImageFolder) else ()
-
-    @property
-    def local_names(self) -> list[LocalName]:
-        """The names in the model's records that come from a local path."""
-        return local_names(self.stages, is_model_chosen=self.model is not None)
-
-    def renaming_advice(self) -> str | None:
-        """Return how the user can rename the generator's training data, or None for a folder of images."""
-        if self.generator is None:
-            return None
-        run = run_folder(self.generator.path)
-        if not any(run.glob("checkpoints/*/train_state.pt")):
-            return f'change it to "{NEUTRAL_NAME}" in {run / STAGE_FILE}'
-        words = [
-            "facechain",
-            "train",
-            "--resume",
-            "--out",
-            str(run),
-            "--data",
-            "FACES",
-            "--data-name",
-            "NAME",
-        ]
-        return Step("run ", Command(join_words(words)))
 
     @property
     def terms(self) -> str | None:

@@ -35,7 +35,9 @@ from facechain.media.dataset.layout import (
     SCATTER_FILE,
     UMAP_FILE,
 )
-from facechain.system.files.atomic_write import write_atomically
+from facechain.media.files.file_origin import REAL_FACES_KEYWORD, has_sheet_keyword
+from facechain.media.formats.chunks import png_chunk, png_chunks
+from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.spreadsheet_cells import without_formula
 from facechain.system.files.synced import make_folders
 from facechain.system.install_advice import install_advice
@@ -93,6 +95,15 @@ def write_clustering(
     sheet = member_sheet(faces, sizes, most_columns=MEDOID_COLUMNS)
     write_atomically(folder / MEDOIDS_FILE, lambda path: save_for_print(sheet, path))
     return hashlib.sha256(model).digest()
+
+
+def label_sheets(folder: Path) -> None:
+    """Make those charts in `folder` that show faces say that the faces are real, so that they are never published."""
+    label = png_chunk(b"tEXt", REAL_FACES_KEYWORD.encode() + b"\0This shows real people. Do not publish it.")
+    for path in filter(Path.exists, (folder / name for name in (MEDOIDS_FILE, SCATTER_FILE, UMAP_FILE))):
+        if not has_sheet_keyword(data := path.read_bytes()):
+            header_end = next(png_chunks(data)).end
+            write_file(path, data[:header_end] + label + data[header_end:])
 
 
 def shown_images(clustering: Clustering) -> list[int]:

@@ -17,6 +17,7 @@ from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import list_files
 from facechain.gan.data.thumbnails import thumbnail
 from facechain.gan.errors import DatasetError
+from facechain.gan.existing_images.folder_guards import is_crop
 from facechain.gan.result_folders import face_folder, is_chart
 from facechain.media.files.file_origin import origin_of_paths, origin_of_source
 from facechain.media.files.nested_archives import open_container
@@ -62,12 +63,15 @@ class StoredImages:
             advance(1)
         return np.concatenate(rows)
 
-    def real_face_folders(self) -> tuple[str, ...]:
-        """Return the folders among these images that are known to have real faces from `facechain crop`."""
+    def has_real_faces(self, shown: Iterable[int]) -> bool:
+        """Return whether a record, or the label of an image with a number in `shown`, names `facechain crop`."""
         if self.path.suffix == ARRAY_SUFFIX:
-            return origin_of_paths([self.path]).real_faces
+            return bool(origin_of_paths([self.path]).real_faces)
         with open_container(self.path) as source:
-            return origin_of_source(source, [self.path, *self._ends()]).real_faces
+            if origin_of_source(source, [self.path, *self._ends()]).real_faces:
+                return True
+        names = {self.faces.names[number] for number in shown}
+        return any(file.name in names and is_crop(file) for file in list_files(self.path, IngestStatistics()))
 
     def _ends(self) -> list[Path]:
         """Return one file of each folder, since records may lie above it, and every link, which may lead anywhere."""

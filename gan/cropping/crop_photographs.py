@@ -40,6 +40,7 @@ from facechain.media.anonymization.strip_metadata import read_bare
 from facechain.media.errors import TargetExistsError
 from facechain.media.faces.detection import FaceSearch
 from facechain.media.files.image_finder import FoundImage
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.limits import ImageRejected
 from facechain.system.errors import ExplainedError
 
@@ -223,14 +224,15 @@ class _Cropper:
         """
         file = io.BytesIO()
         Image.fromarray(pixels).save(file, "PNG")
-        data = file.getvalue()
+        bare = file.getvalue()
+        data = OriginLabel.REAL_FACES.written_into(bare)
         image = FoundImage(name=path, given=Path(path), inside=name, read=lambda: data)
         if same_face_as != image.output_name and any(
             old.name == image.output_name for old in self._folder.retired
         ):
             self._folder.drop_label(image.output_name)
         if not self._folder.create(image, data):
-            self._folder.read_existing(image, lambda existing: existing == data)
+            self._folder.read_existing(image, lambda existing: existing in {data, bare})
         return image.output_name
 
 

@@ -34,7 +34,7 @@ from facechain.media.files.file_origin import CROPS_FILE, CROPS_FORMAT
 from facechain.media.files.result_folder import ResultFolder
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.spreadsheet_cells import without_formula
-from facechain.system.files.synced import sync_tree
+from facechain.system.files.synced import close_to_others, sync_tree
 
 from .duplicate_faces import Fingerprint
 from .face_crops import CropOptions
@@ -111,6 +111,7 @@ class CropFolder(ResultFolder):
         with self.locked(wait=False):
             if not self.has(RECORD_FILE):
                 check_empty(self.path)
+                close_to_others(self.path)
                 write_file(self.path / RECORD_FILE, json.dumps(self._header).encode() + b"\n")
             self._load()
             self._label_rows()  # a damaged table is reported before the work, not after it

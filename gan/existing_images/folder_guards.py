@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.exit_codes import ExitCode
 from facechain.gan.data.list_files import File
 from facechain.gan.errors import DatasetError
 from facechain.media.errors import MarkError
@@ -24,11 +26,18 @@ from facechain.media.files.file_origin import (
     origin_of_record,
 )
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.system.errors import ExplainedError
 
 _log: Final = logging.getLogger(__name__)
 
 LINKS_SHOWN: Final = 10
 _ONLY_GENERATED: Final = "a produced batch may contain only fully AI-generated images"
+
+
+class SheetError(DatasetError):
+    """One of the images is a sheet of real faces."""
+
+    exit_code = ExitCode.REFUSED
 
 
 def origin_in(root: Path, file: File) -> FileOrigin:
@@ -39,6 +48,15 @@ def origin_in(root: Path, file: File) -> FileOrigin:
             return opened.read(START_BYTES)
 
     return origin_of_record(str(root / file.path), read)
+
+
+def is_crop(file: File) -> bool:
+    """Return whether an image's label says that it came from `facechain crop`."""
+    from facechain.media.marks.origin_label import OriginLabel, read_origin_label
+
+    with suppress(ExplainedError, OSError):  # decoding reports a file that cannot be read
+        return not has_only_pixels(data := file.read()) and read_origin_label(data) is OriginLabel.REAL_FACES
+    return False
 
 
 def check_origin(root: Path, names: Sequence[str], inside: Sequence[FileOrigin]) -> FileOrigin:
@@ -67,14 +85,16 @@ def check_origin(root: Path, names: Sequence[str], inside: Sequence[FileOrigin])
 def check_stated_origin(name: str, data: bytes) -> None:
     """Raise `DatasetError` if an image file's content, C2PA manifests or XMP say that it is not wholly AI-generated."""
     if is_sheet(data, lambda: data):
-        raise DatasetError(f"{name} is {SHEET}, and {_ONLY_GENERATED}", advice="move it out of the folder")
+        raise SheetError(f"{name} is {SHEET}, and {_ONLY_GENERATED}", advice="move it out of the folder")
     if has_only_pixels(data):
         return
     from facechain.media.marks.manifest_builder import CONTENT
     from facechain.media.marks.manifest_parser import read_registrations
+    from facechain.media.marks.origin_label import read_origin_label
     from facechain.media.marks.source_type_writer import choose_source, is_composite_type
 
-    if any(CONTENT in entry for entry in read_registrations(data)):
+    label = read_origin_label(data)
+    if (label and label.is_anonymized) or any(CONTENT in entry for entry in read_registrations(data)):
         raise _anonymized(f"{name} is marked as an anonymised photograph")
     try:
         source = choose_source(data)

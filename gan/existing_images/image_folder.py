@@ -36,7 +36,7 @@ from facechain.media.dataset.table import CLUSTER
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
 from facechain.media.pixels.open_image import GREY_16, to_rgb
 
-from .folder_guards import check_origin, check_stated_origin, origin_in
+from .folder_guards import check_origin, check_stated_origin, is_crop, origin_in
 from .folder_labels import FolderLabels
 from .folder_terms import combined_terms, terms_in
 
@@ -85,12 +85,14 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     terms = [terms_in(file) for file in above.values()]
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
-    origins = []
+    origins, crops = [], []
     for file in list_files(path, statistics):
         if _is_image(file):
             size = size or decode_image(file.path, file.read(), None).shape
             names.append(file.path)
             file_sizes.append(file.size_bytes)
+            if is_crop(file):
+                crops.append(str(path / file.path))
         elif not tables.take(file):
             origins.append(origin_in(path, file))
             terms.append(terms_in(file))
@@ -110,7 +112,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         width=size[1],
         height=size[0],
         statistics=statistics,
-        real_faces=origin.real_faces,
+        real_faces=origin.real_faces or tuple(crops),
         terms=combined_terms([*terms, *_terms_behind_links(path, names)]),
         labels=_labels(columns, names, statistics, folders_are_people=folders_are_people),
     )

@@ -31,7 +31,7 @@ from facechain.gan.model.checkpoints import (
     state_to_resume,
 )
 from facechain.system.files.atomic_write import write_atomically
-from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.files.synced import make_private_folder, sync_files
 
 from .accuracy_metrics import Confusion, class_accuracies, confusion_matrix, macro_f1, only_answer
 from .checkpoints import EXPRESSION_FILE, load_classifier, save_classifier
@@ -119,7 +119,7 @@ class ExpressionRun:
     def _prepare(self, newest: Path | None) -> None:
         facts = self._dataset_facts()
         if newest is None:
-            make_folders(self.folder)
+            make_private_folder(self.folder)
             files = self._faces.census.facts() | {READING_RULES: int(self._faces.rules)}
             self._write(DATASET_FILE, canonical_json({**facts, FILES: files}))
             self._write(STATS_FILE, b"")

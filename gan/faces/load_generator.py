@@ -17,7 +17,6 @@ from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.audit.privacy_claims import WITHHELD, public_data_name, public_details
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.payloads import MAX_NAME_BYTES
 from facechain.gan.data.reading_rules import LATEST_RULES, READING_RULES, ReadingRules, recorded_rules
 from facechain.gan.errors import CheckpointError
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
@@ -32,7 +31,7 @@ from facechain.media.built_in_generators import (
     GENERATORS,
 )
 from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.dataset.local_names import FILE_FORMAT
+from facechain.media.dataset.local_names import FILE_FORMAT, NEUTRAL_MODEL_NAME
 from facechain.system.errors import ExplainedError
 
 from .onnx_generator import (
@@ -142,12 +141,10 @@ def records_naming(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tup
     """
     if _names(stages, loaded.digest):
         return without_plain_digests(stages)
-    printable = "".join(filter(str.isprintable, loaded.path.stem)).encode()[:MAX_NAME_BYTES]
-    name = printable.decode(errors="ignore").strip() or "unnamed"
     facts = {FILE_FORMAT: file_format(loaded)}
     if ancestor := built_in_ancestor(loaded):
         facts[TRAINED_FROM] = ancestor
-    return (make_record(StageType.TRAINING, name, facts, source=None, artifact=loaded.digest),)
+    return (make_record(StageType.TRAINING, NEUTRAL_MODEL_NAME, facts, source=None, artifact=loaded.digest),)
 
 
 def file_format(loaded: AnyGenerator) -> str:

@@ -24,7 +24,7 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.errors import CheckpointError, ConfigError
 from facechain.system.files.atomic_write import write_atomically, write_file
-from facechain.system.files.synced import make_folders
+from facechain.system.files.synced import close_to_others, make_folders
 
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator
@@ -194,7 +194,9 @@ def checkpoint_folder(run: Path, images_seen: int) -> Path:
 
 
 def save_state(path: Path, state: Mapping[str, object]) -> None:
-    """Write a training state (tensors and plain values)."""
+    """Write a training state (tensors and plain values), and close its folder to other users."""
+    make_folders(path.parent)
+    close_to_others(path.parent)
     write_atomically(path, lambda temporary: torch.save(dict(state), temporary))
 
 

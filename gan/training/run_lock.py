@@ -9,7 +9,7 @@ from typing import Final
 
 from facechain.gan.errors import ConfigError
 from facechain.system.files.locks import file_lock
-from facechain.system.files.synced import make_folders
+from facechain.system.files.synced import make_private_folder
 
 LOCK_FILE: Final = "run.lock"
 
@@ -23,7 +23,7 @@ def lock_run_folder(folder: Path) -> Iterator[None]:
     Raises:
         ConfigError: another training process is using the folder.
     """
-    make_folders(folder)
+    make_private_folder(folder)
     with ExitStack() as stack:
         try:
             stack.enter_context(file_lock(folder / LOCK_FILE, mode=0o644))

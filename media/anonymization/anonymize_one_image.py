@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -17,6 +17,7 @@ from facechain.media.faces.credit_and_panorama_metadata import Projection
 from facechain.media.faces.detection import AlignedCrop, Detector, Face, FaceSearch, Findings
 from facechain.media.faces.detection.panorama import find_sphere, search_panorama
 from facechain.media.formats.identification import GIF
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
 from facechain.system.errors import ConfigError
 
@@ -152,13 +153,22 @@ def treat_image(
         image = dataclasses.replace(image, alpha=np.where(kept == 0, np.uint8(OPAQUE), image.alpha))
     height, width = kept.shape
     return AnonymizedImage(
-        data=image.encode(keep_credit=keep_credit),
+        data=image.encode(keep_credit=keep_credit, label=label_for(outcomes)),
         width=width,
         height=height,
         faces=tuple(sorted(filter(None, outcomes), key=lambda face: face.box)),
         notes=image.notes + ((CREDIT_LOST,) if keep_credit and image.format is GIF else ()),
         treatments=tuple(treatments),
         outcomes=outcomes,
+    )
+
+
+def label_for(outcomes: Iterable[CoveredFace | None]) -> OriginLabel | None:
+    """Return the label of a result, or None if nothing in it was hidden."""
+    if not (hidden := list(filter(None, outcomes))):
+        return None
+    return (
+        OriginLabel.REPLACED_FACES if any(face.is_replaced for face in hidden) else OriginLabel.COVERED_FACES
     )
 
 

@@ -47,7 +47,7 @@ from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.frames import decoding, open_checked
 
 from .anonymization_json import AnonymizationMethod, ResultEntry
-from .anonymize_one_image import anonymize_image, face_in_box, find_faces
+from .anonymize_one_image import anonymize_image, face_in_box, find_faces, label_for
 from .face_covers import Cover
 from .match_result_to_original import (
     has_recorded_pixels,
@@ -515,7 +515,10 @@ def _corrected(
             draw=anonymizer.draw,
             trusts_seeds=is_unedited,
         )
-        result = image.encode(keep_credit=state.keeps_credit or anonymizer.keep_credit)
+        result = image.encode(
+            keep_credit=state.keeps_credit or anonymizer.keep_credit,
+            label=label_for(area.outcome for area in areas),
+        )
         entry = replace(
             entry,
             file_hash=sha256(result),
@@ -542,7 +545,9 @@ def _restored(
     if result.format is JPEG:  # its blocks hardly change when encoded again, so no face need be painted anew
         return before_encoding(original, result, state.areas, None) if is_unedited else result, is_unedited
     image = before_encoding(original, result, state.areas, anonymizer.draw)
-    if is_unedited or sha256(image.encode(keep_credit=state.keeps_credit)).hex() == state.unmarked_hash:
+    labels = (label_for(area.outcome for area in state.areas), None)  # a stored result may have no label
+    files = (image.encode(keep_credit=state.keeps_credit, label=label) for label in labels)
+    if is_unedited or any(sha256(file).hex() == state.unmarked_hash for file in files):
         return image, True
     return result, False
 

@@ -21,6 +21,7 @@ from facechain.media.faces.credit_and_panorama_metadata import (
     xmp_packet,
 )
 from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.marks.xmp_writer import PACKET_INSERTERS, put_packet
 from facechain.media.pixels.coded_colours import ColourCodes, read_colour_codes
 from facechain.media.pixels.frames import decoding, open_checked, read_frames, stored_orientation
@@ -71,10 +72,11 @@ class BareImage:
         """The width and height in pixels."""
         return self.rgb.shape[1], self.rgb.shape[0]
 
-    def encode(self, *, keep_credit: bool = False) -> bytes:
+    def encode(self, *, keep_credit: bool = False, label: OriginLabel | None = None) -> bytes:
         """Encode the pixels in the image's format. A panorama keeps its projection metadata.
 
-        With `keep_credit`, the author, copyright notice and print resolution are kept too.
+        With `keep_credit`, the author, copyright notice and print resolution are kept too. A GIF gets no
+        `label`, nor any other XMP.
         """
         image = Image.fromarray(self.rgb)
         if self.is_grey:
@@ -89,6 +91,8 @@ class BareImage:
             options = options | {"quality": self.quality}
         credit = self.credit if keep_credit else Credit()
         packet = xmp_packet(credit, self.projection)
+        if label is not None:
+            packet = label.added_to(packet)
         metadata = credit.save_options() | (
             {"xmp": packet} if packet and self.format not in PACKET_INSERTERS else {}
         )

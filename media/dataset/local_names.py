@@ -1,24 +1,23 @@
-"""Finds the names in a model's records that were taken from a local path, so that none reaches the chain unnoticed.
+"""Finds the names in a model's records that were taken from a local path, so that neutral ones can replace them.
 
-Two kinds of record have such a name. A generator's file without records is named after that file. And a training
-record names its data after the folder or archive, unless it says that the name is neutral or was chosen.
+Two kinds of record have such a name. A stored record of a generator's file may be named after that file. And a
+training record names its data after the folder or archive, unless it says that the name is neutral or was chosen.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES
-from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.marks.generator_model import AnyStage
 
 NAME_KIND: Final = "name_kind"
 """The key under which a run stores the `NameKind` of its data's name."""
 NEUTRAL_NAME: Final = "unnamed data set"
+NEUTRAL_MODEL_NAME: Final = "unnamed model"
 FILE_FORMAT: Final = "format"
 """The key of a detail that only the records which are built from a generator's file have."""
 _OF_A_RUN: Final = frozenset({"heldout_share", "resizer"})
@@ -32,41 +31,21 @@ class NameKind(StrEnum):
     CHOSEN = "chosen"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LocalName:
-    """A name from a local path, with the stage that has it."""
+def neutral_names(stages: Sequence[AnyStage], *, is_model_chosen: bool) -> list[str | None]:
+    """Return for each stage the neutral name that it is to have, or None if its name is not from a local path.
 
-    stage_type: StageType
-    name: str
-    artifact: bytes
-
-    def warning(self, renaming: str | None = None) -> str:
-        """Say that the name becomes public, and how to replace it. `renaming` says how to rename this run's data."""
-        if self.stage_type is StageType.TRAINING:
-            what, source = "model", "the generator's file"
-            advice: str = "make the batch with `facechain produce --model NAME`"
-        else:
-            what, source = "training data", "a local folder or archive"
-            command = Command("facechain train --resume --out RUN --data FACES --data-name NAME")
-            advice = Step(renaming or Step("run ", command), ", and make the batch again")
-        return (
-            f'the name "{self.name}" of the {what} will be permanently public once the batch is registered, even if '
-            f"the batch is private. It comes from {source}. To replace it, {advice}"
-        )
-
-
-def local_names(stages: Sequence[AnyStage], *, is_model_chosen: bool) -> list[LocalName]:
-    """Return the names in `stages` that come from a local path.
-
-    `is_model_chosen` says that the user has named the model, which its record does not show.
+    `is_model_chosen` says that the user may have named the model, which its record does not show.
     """
-    if any(stage.artifact.hex() in BUILT_IN_NAMES for stage in stages):
-        return []
-    return [
-        LocalName(stage_type=stage.stage_type, name=stage.name, artifact=stage.artifact)
-        for stage in stages
-        if _is_named_after_data(stage) or (_is_named_after_file(stage) and not is_model_chosen)
-    ]
+    is_built_in = any(stage.artifact.hex() in BUILT_IN_NAMES for stage in stages)
+
+    def name_for(stage: AnyStage) -> str | None:
+        if _is_named_after_data(stage):
+            return NEUTRAL_NAME
+        if _is_named_after_file(stage) and (stage.name == NEUTRAL_MODEL_NAME or not is_model_chosen):
+            return NEUTRAL_MODEL_NAME
+        return None
+
+    return [None if is_built_in else name_for(stage) for stage in stages]
 
 
 def _is_named_after_data(stage: AnyStage) -> bool:

@@ -4,10 +4,11 @@ There are three origins that an author must not publish unawares:
 
     real faces               the output of `facechain crop`, and marked copies or batches that were made from it
     anonymised photographs   the output of `facechain anonymize`
-    a sheet of real faces    which the privacy report and the anonymiser's training draw for the operator
+    a sheet of real faces    which `cluster`, the privacy report and the anonymiser's training draw for the operator
 
 The first two are known by a *record*, a file that the command left in its output folder. An image's own hash is not
-checked, because a person may have edited it since. A sheet is known by its content. `submit`, the Python client,
+checked, because a person may have edited it since. Their files also have a label, which `marks.origin_label` reads.
+A sheet is known by its content. `submit`, the Python client,
 `produce --images` and `mark` all ask here, and each decides what follows from the answer.
 
 Source: ``docs/formats.md``, section "Origin of files".
@@ -94,9 +95,9 @@ class FileOrigin:
         )
 
 
-def real_faces_warning(folders: Sequence[str]) -> str:
-    """Return the warning about the folders in `FileOrigin.real_faces`."""
-    return f"{join_names(folders)} came from `facechain crop`, so those images show real people"
+def real_faces_reason(names: Sequence[str]) -> str:
+    """Return why these files or folders from `facechain crop` are refused."""
+    return f"{join_names(names)} came from `facechain crop`, so those images show real people"
 
 
 def origin_of_record(path: str, read: Callable[[], bytes]) -> FileOrigin:
@@ -215,9 +216,12 @@ def is_sheet(start: bytes, read_all: Callable[[], bytes]) -> bool:
     """Return whether the file that begins with `start` is a sheet of real faces."""
     if not start.startswith(_PNG_START):
         return False
-    if b"tEXt" + REAL_FACES_KEYWORD.encode() in start[:START_BYTES]:
-        return True
-    return _has_size_of_pairs(*png_size(start)) and _has_warning(read_all())
+    return has_sheet_keyword(start) or (_has_size_of_pairs(*png_size(start)) and _has_warning(read_all()))
+
+
+def has_sheet_keyword(start: bytes) -> bool:
+    """Return whether the file that begins with `start` says itself that it is a sheet of real faces."""
+    return start.startswith(_PNG_START) and b"tEXt" + REAL_FACES_KEYWORD.encode() in start[:START_BYTES]
 
 
 def png_size(start: bytes) -> tuple[int, int]:

@@ -7,7 +7,6 @@ in place.
 
 from __future__ import annotations
 
-import logging
 import secrets
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -15,8 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.short_repr import short_repr
-from facechain.media.errors import MarkError
+from facechain.media.disclosure import Disclosure, read_disclosures
+from facechain.media.errors import CropsRefusedError
 from facechain.media.files.file_origin import (
     ANONYMIZATION_FILE,
     ORIGIN_RECORD,
@@ -24,7 +25,7 @@ from facechain.media.files.file_origin import (
     FileOrigin,
     is_sheet,
     origin_of_each,
-    real_faces_warning,
+    real_faces_reason,
 )
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
@@ -40,9 +41,8 @@ from facechain.system.files.file_sources import read_path
 from facechain.system.files.synced import make_folders
 
 from .marker import Marker
+from .origin_label import OriginLabel, read_origin_label
 from .refuse_anonymized_images import anonymized_image_error
-
-_log: Final = logging.getLogger(__name__)
 
 MARKED: Final = "marked"
 FOUND: Final = "found"
@@ -85,7 +85,7 @@ def mark_files(
     watermark: bool = False,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
-    on_real_faces: Callable[[str], object] = _log.warning,
+    disclose: Iterable[str] = (),
 ) -> MarkReport:
     """Copy each image into the folder `out`, marking the copy as AI-generated. Return a report on all images.
 
@@ -100,8 +100,10 @@ def mark_files(
         watermark: also embed a watermark, of the kind that the marker was opened with.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive in which files were skipped.
-        on_real_faces: called with a warning if images came from `facechain crop`, before anything is written.
-            It may raise an error to stop. By default, the warning is logged.
+        disclose: pass `["crops"]` to mark images that came from `facechain crop`.
+
+    Raises:
+        CropsRefusedError: there are such images, and they were not disclosed. Nothing was written.
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
@@ -109,8 +111,8 @@ def mark_files(
         paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=on_left_out
     ) as images:
         origins = origin_of_each(images)
-        if folders := FileOrigin.of_all(origins).real_faces:
-            on_real_faces(real_faces_warning(folders))
+        if Disclosure.CROPS not in read_disclosures(disclose):
+            _refuse_crops(images, origins)
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
         for number, (image, origin) in enumerate(zip(images, origins, strict=True), 1):
@@ -123,6 +125,19 @@ def mark_files(
                 failed.append(FailedFile(source=image.name, error=error))
         output.sync()
     return MarkReport(files=tuple(files), failed=tuple(failed))
+
+
+def _refuse_crops(images: Sequence[FoundImage], origins: Sequence[FileOrigin]) -> None:
+    names = list(FileOrigin.of_all(origins).real_faces)
+    for image in () if names else images:
+        with suppress(ReportedError):  # marking reports a file that cannot be read
+            if read_origin_label(image.read()) is OriginLabel.REAL_FACES:
+                names.append(image.name)
+    if names:
+        raise CropsRefusedError(
+            f"nothing was marked, because {real_faces_reason(names)}",
+            advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
+        )
 
 
 class _MarkedFolder(ResultFolder):
@@ -163,7 +178,7 @@ class _MarkedFolder(ResultFolder):
             )
         data, target = image.read(), self.path / image.output_name
         if is_sheet(data, lambda: data):
-            raise MarkError(f"it is {SHEET}", advice="move it out of the folder")
+            raise CropsRefusedError(f"it is {SHEET}", advice="move it out of the folder")
         notes = None if self.has(image.output_name) else self._mark(image, data, origin)
         if notes is None:
             self.read_existing(image, lambda marked: self._is_copy(marked, data))

@@ -57,6 +57,7 @@ from .manifest_parser import ACTIONS, REGISTRATION, maps_in
 from .marked_by_us_interface import KnownComposites, OwnImages
 from .marker_types import MarkedImageData as MarkedImageData  # noqa: PLC0414 - exported
 from .marker_types import MarkOptions as MarkOptions  # noqa: PLC0414 - same
+from .origin_label import read_origin_label
 from .prompt_removal import PromptRemoval
 from .refuse_anonymized_images import anonymized_image_error
 from .signing import Signer
@@ -139,6 +140,8 @@ class Marker:
         if content is not None and not self._origin.has_replaced_faces:
             what = COVERED_FACES if content == COVERED_FACES else REPLACED_FACES
             raise anonymized_image_error(f"it is already marked as a {what}")
+        if (label := read_origin_label(data)) and label.is_anonymized and not self._origin.has_replaced_faces:
+            raise anonymized_image_error("its metadata says that it is an anonymised photograph")
         source = self._source_type(data)
         if earlier:
             unchanged = self._if_marked(data, pixels, earlier, existing_code, wanted=watermark)

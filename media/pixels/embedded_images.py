@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from facechain.media.metadata.blocks import MetadataKind, find_blocks
@@ -30,9 +30,12 @@ _IN_BASE64: Final = re.compile(rb"(?:/9j/|iVBORw0K)[A-Za-z0-9+/]+={0,2}")
 _LINE_BREAK: Final = re.compile(rb"&#\w+;|\s")
 
 
-def embedded_images(data: bytes) -> Iterator[bytes]:
-    """Yield each image inside a file of any kind. Only its header is checked, and other bytes may follow its end."""
-    for candidate in islice(_candidates(data), CANDIDATES_MAX):
+def embedded_images(data: bytes, *, packets: Iterable[bytes] = ()) -> Iterator[bytes]:
+    """Yield each image inside a file of any kind. Only its header is checked, and other bytes may follow its end.
+
+    `packets` is further XMP to search, for a file that is not an image.
+    """
+    for candidate in islice(chain(_candidates(data), *map(_from_base64, packets)), CANDIDATES_MAX):
         try:
             with decoding():
                 open_checked(candidate)
@@ -47,11 +50,15 @@ def _candidates(data: bytes) -> Iterator[bytes]:
         if block.content not in data:  # it was compressed
             yield from _from_signatures(block.content)
         if block.kind is not MetadataKind.EXIF:
-            for match in _IN_BASE64.finditer(_LINE_BREAK.sub(b"", block.content)):
-                with suppress(ValueError):
-                    yield base64.b64decode(match[0])
+            yield from _from_base64(block.content)
         elif tiff := Tiff.of(block.content):
             yield from _later_pages(tiff)
+
+
+def _from_base64(text: bytes) -> Iterator[bytes]:
+    for match in _IN_BASE64.finditer(_LINE_BREAK.sub(b"", text)):
+        with suppress(ValueError):
+            yield base64.b64decode(match[0])
 
 
 def _from_signatures(data: bytes) -> Iterator[bytes]:

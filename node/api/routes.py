@@ -542,6 +542,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         summary="Register an image, or the images in a zip archive, under the token's key",
         access=Access.WRITE,
         signs=True,
+        query=(images.DISCLOSE, images.YES),
         takes=images.TAKEN,
         statuses=(200, 202),
         errors=(403, 408, 409, 413, 415, 422, 429),

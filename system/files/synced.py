@@ -10,6 +10,7 @@ syncing, and calls `sync_files` or `sync_tree` before it reports success or dele
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from itertools import chain, islice
@@ -38,6 +39,25 @@ def make_folders(path: Path, *, mode: int = 0o777) -> None:
     path.mkdir(mode, parents=True, exist_ok=True)
     for folder in reversed(new):
         sync_folder(folder.parent)
+
+
+def close_to_others(folder: Path) -> None:
+    """Take all rights to a new folder from other users, before anything private is written into it.
+
+    The group keeps its rights only if it has more than the others, as after a umask of 002, 007 or 027. A file system
+    without permissions, or a folder that belongs to someone else, is left as it is.
+    """
+    with suppress(OSError):
+        mode = stat.S_IMODE(folder.stat().st_mode)
+        is_shared_with_group = (mode & stat.S_IRWXG) >> 3 & ~mode
+        folder.chmod(mode & ~stat.S_IRWXO & ~(0 if is_shared_with_group else stat.S_IRWXG))
+
+
+def make_private_folder(path: Path) -> None:
+    """Create a folder as `make_folders` does, and apply `close_to_others` unless it has something in it already."""
+    make_folders(path)
+    if not any(path.iterdir()):
+        close_to_others(path)
 
 
 def sync_files(paths: Iterable[Path | str]) -> None:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from facechain.client.base.listing_responses import ImageStatus
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.gate.candidate import Candidate
     from facechain.client.submitting.outbox.store import Draft, Outbox
 
 SINGLE_LOOK_UPS_MAX: Final = 256
@@ -38,19 +39,21 @@ class _ErasedFile(NamedTuple):
 
 
 async def erased_pixel_warnings(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft
+    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, candidate: Candidate | None = None
 ) -> list[str]:
     """Return a warning about the files that are erased, and one about those that have an erased file's pixels.
 
     A dry run may not know its key. The second warning then covers the erased files of every key.
+    The gate's `candidate` may already have the node's answer about the pixels.
     """
     if not (draft.publication is Publication.PUBLISHED or draft.is_encrypted):
         return []
-    if folder.crop_folders:  # no hash of a real face goes to a node before the author has been asked
-        return []
     # In this order, an erasure that is mined between the two requests is still seen.
     waiting = await _unconfirmed_erasures(client, outbox)
-    found = await client.find(list(folder.records.pixel_hashes()))
+    if waiting or candidate is None:
+        found = await client.find(list(folder.records.pixel_hashes()))
+    else:
+        found = tuple(await candidate.statuses(client))[: len(folder.records)]
     waiting_pixels = {file.pixel_hash for file in waiting.values()}
     suspects = {
         index: image

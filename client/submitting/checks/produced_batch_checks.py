@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
@@ -23,11 +22,8 @@ from facechain.client.submitting.outbox.store import shared_outbox
 from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import seed_commitment
-from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
-from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.node.settings.data_dir import DataDir
-from facechain.system.errors import ExplainedError
 
 from .daily_quota import ASK_SECONDS
 
@@ -117,8 +113,6 @@ def _check_seed(
     revealed = seeds.revealed_by(batch, seed, submitted)
     if not revealed:
         return
-    if not batch.first_person and _has_typed_seed(draft):
-        return
     override = seeds.offer_override(batch, seed, revealed) if offers_override else ""
     raise UsageError(
         f"{draft.path} would publish the seed of a private batch, allowing anyone to generate its images",
@@ -128,13 +122,3 @@ def _check_seed(
             kind=StepKind.REPEATS,
         ),
     )
-
-
-def _has_typed_seed(draft: Draft) -> bool:
-    """Return whether the batch's folder says that its seed is one such as 7, which was never a secret."""
-    from facechain.client.batch.batch_reader import read_produced_file
-
-    with suppress(ExplainedError, ClientError, OSError):
-        data = read_produced_file(Path(draft.path), BATCH_FILE, FILE_BYTES_MAX)
-        return parse_batch_file(data, BATCH_FILE).content.get("random_seed") is False
-    return False

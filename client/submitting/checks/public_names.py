@@ -1,27 +1,49 @@
-"""Tells an author which names from local paths a batch would put on the chain for the first time."""
+"""Keeps the names of local files and folders off the chain."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from dataclasses import replace
+from typing import TYPE_CHECKING, TypeVar
 
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.submitting.outbox.archive import with_archived
+from facechain.media.dataset.local_names import neutral_names
 
 if TYPE_CHECKING:
+    from facechain.client.batch.provenance_stages import StageDraft
     from facechain.client.submitting.outbox.store import Outbox
-    from facechain.media.dataset.local_names import LocalName
+    from facechain.media.marks.generator_model import AnyStage
+
+StageT = TypeVar("StageT", bound="AnyStage")
 
 
-def unregistered_names(outbox: Outbox, network: bytes | None, names: Sequence[LocalName]) -> list[LocalName]:
-    """Return those of `names` that no batch in the outbox or its archive has put on the chain of `network`."""
-    waiting = list(names)
-    for batch in with_archived(outbox) if waiting else ():
+def with_public_names(
+    outbox: Outbox, network: bytes | None, stages: Sequence[StageT], *, is_model_chosen: bool
+) -> tuple[StageT, ...]:
+    """Return `stages` with neutral names in place of those from local paths.
+
+    A name that the outbox has already put on the chain of `network` stays, so that its stage is not registered twice.
+    """
+    renamed = []
+    for stage, neutral in zip(stages, neutral_names(stages, is_model_chosen=is_model_chosen), strict=True):
+        if neutral is None:
+            renamed.append(stage)
+            continue
+        earlier = (
+            other.name
+            for other in _signed_stages(outbox, network)
+            if (other.stage_type, other.artifact) == (stage.stage_type, stage.artifact)
+            and stage.name in {neutral, other.name}
+            and dict(other.details).keys() >= dict(stage.details).keys()
+        )
+        renamed.append(replace(stage, name=next(earlier, neutral)))  # type: ignore[type-var]
+    return tuple(renamed)
+
+
+def _signed_stages(outbox: Outbox, network: bytes | None) -> Iterator[StageDraft]:
+    for batch in with_archived(outbox):
         with suppress(CheckFailedError, OSError):
             if batch.is_signed and network in {None, (draft := batch.draft()).network}:
-                signed = {(stage.name, stage.artifact) for stage in draft.stages}
-                waiting = [name for name in waiting if (name.name, name.artifact) not in signed]
-        if not waiting:
-            break
-    return waiting
+                yield from draft.stages

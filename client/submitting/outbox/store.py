@@ -138,6 +138,8 @@ class Draft:
     Empty if the field `model` applies to all images. Two descriptions are needed if only some of the images
     are declared partly AI-generated.
     """
+    disclose: frozenset[str] = frozenset()
+    """The kinds of private things that the author has chosen to make public. See `Disclosure`."""
 
     @property
     def is_encrypted(self) -> bool:
@@ -261,6 +263,7 @@ class Draft:
         for field in fields(self):
             value = getattr(self, field.name)
             content[field.name] = value.hex() if isinstance(value, bytes) else value
+        content["disclose"] = sorted(self.disclose)
         content["seeds"] = [(count, None if seed is None else seed.hex()) for count, seed in self.seeds]
         content["stages"] = [
             {**asdict(stage), "stage_type": stage.stage_type.label, "artifact": stage.artifact.hex()}
@@ -276,7 +279,7 @@ class Draft:
         """
         try:
             # A stored batch may lack these fields.
-            given = {"sizes": [], "sealed": False, "seeds": [], "models": [], **content}
+            given = {"sizes": [], "sealed": False, "seeds": [], "models": [], "disclose": [], **content}
             values: dict[str, Any] = {field.name: given[field.name] for field in fields(cls)}
             if type(values["wait"]) is not int or values["wait"] < 0:  # a program's argument, saved unchecked
                 values["wait"] = int(values["wait"] in ("final", 1))
@@ -289,6 +292,7 @@ class Draft:
             values["sizes"] = tuple(map(_size_run, values["sizes"]))
             values["seeds"] = tuple(map(_seed_run, values["seeds"]))
             values["models"] = tuple(map(_model_run, values["models"]))
+            values["disclose"] = frozenset(map(str, values["disclose"]))
         except (KeyError, TypeError, ValueError, BatchRejected) as error:
             raise _damaged(what, repr(error)) from error
         return cls(**values)
@@ -680,7 +684,7 @@ class OutboxBatch:
         self.keep_draft(replace(self.draft(), network=network))
 
     def keep_draft(self, draft: Draft) -> None:
-        """Replace the description of a batch that is not signed yet."""
+        """Replace the description of a batch. Once it is signed, only what was disclosed may change."""
         write_durably(self.path / "batch.json", _encode(draft.to_json()))
 
     def statement(self, slot: str) -> Statement | None:

@@ -7,7 +7,7 @@ is signed, nothing is written to the outbox or the copy, and the batch keeps its
 from __future__ import annotations
 
 import io
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -34,6 +34,7 @@ from facechain.system.errors import FileRejected
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .copied_batches import BatchSearch, CopiedBatch
 from .file_upload import ImageUpload, Progress, files_in_states
+from .first_upload import check_first_upload
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -137,7 +138,7 @@ async def upload_copy(
     3. Choose the batches that the folder is a copy of.
     4. Upload the files of those, and of the others whose images are all in the folder.
 
-    Of the `request`, only the patterns, `upload` and `yes` count. Without `upload`, only file lists are uploaded.
+    Of the `request`, only the patterns, `upload`, `disclose` and `yes` count. Without `upload`, only file lists are uploaded.
     Without `yes`, `before_publishing` gets the warnings about batches whose files would become public for the first
     time. If it raises an error, as it does by default, nothing is uploaded.
 
@@ -162,7 +163,9 @@ async def upload_copy(
         if not request.upload:
             own, others = _with_lists(own), []
         else:
-            others, first_uploads = await _first_uploads(client, copy, own, others)
+            others, first_uploads = await _first_uploads(
+                client, copy, own, others, partial(check_first_upload, client, outbox, path, request)
+            )
             warnings += first_uploads
             if first_uploads and not (request.yes or dry_run):
                 before_publishing(first_uploads)
@@ -206,9 +209,16 @@ def _with_lists(batches: Sequence[CopiedBatch]) -> list[CopiedBatch]:
 
 
 async def _first_uploads(
-    client: NodeApi, copy: HashedCopy, own: Sequence[CopiedBatch], others: Sequence[CopiedBatch]
+    client: NodeApi,
+    copy: HashedCopy,
+    own: Sequence[CopiedBatch],
+    others: Sequence[CopiedBatch],
+    gate: Callable[[CopiedBatch], Awaitable[None]],
 ) -> tuple[list[CopiedBatch], list[str]]:
-    """Return the `others` that were not kept back, and a warning for each batch that the upload may publish."""
+    """Return the `others` that were not kept back, and a warning for each batch that the upload may publish.
+
+    Such a batch must pass the `gate`.
+    """
     sets = (await client.status()).content.get("data_sets") or {}
     named = {item["id"]: item for item in sets.get("others", ())}
     kept, warnings = list(others), []
@@ -220,6 +230,7 @@ async def _first_uploads(
             kept.remove(batch)
             continue
         if count := (await _BatchRepair(client, copy, batch, dry_run=True).run()).uploaded - lists.uploaded:
+            await gate(batch)
             warnings.append(
                 f"batch {lists.batch.hex()} {'may have been' if batch.saved is None else 'was'} submitted "
                 f"with --no-objects, and this upload makes {count:,} of its files public; to restore only "

@@ -24,7 +24,7 @@ _RIGHTS_IN_XMP: Final = (
 )
 _ORIGIN_IN_XMP: Final = (
     "digitalsourcetype digitalsourcefiletype aisystemused aisystemversionused provenance documentid instanceid "
-    "originaldocumentid"
+    "originaldocumentid facechainorigin"
 )
 _STRUCTURE_IN_XMP: Final = "format hasextendedxmp directory projectiontype iccprofile"
 """The XMP properties that describe the file itself, such as the list of a JPEG's gain maps (`Directory`)."""

@@ -39,6 +39,7 @@ class MarkChoices:
     watermark: bool
     options: MarkOptions
     idempotency_key: str | None = None
+    disclose: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,12 +32,14 @@ from .events import EventHub
 class Registrar(Protocol):
     """A function that registers uploaded images as a batch and submits it to this same node."""
 
-    async def __call__(self, content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
+    async def __call__(
+        self, content: bytes, *, key: LedgerKey, api: str, token: str, disclose: frozenset[str], yes: bool
+    ) -> dict[str, Any]:
         """Register an uploaded image, or all images in a zip archive, and return the receipt as JSON.
 
         `key` signs the registration. It is submitted to this same node, whose URL is `api` and whose API
         token is `token`. The receipt's field `resubmission` says whether the same batch was submitted before.
-        Errors for the client are raised as `ApiProblem`.
+        `disclose` and `yes` are the options of `facechain submit`. Errors for the client are raised as `ApiProblem`.
         """
         ...
 

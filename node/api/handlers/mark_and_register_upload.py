@@ -34,7 +34,7 @@ from facechain.node.api.base.parameters import (
 from facechain.node.api.base.route_types import Query
 from facechain.system.role_advice import cautious_grant_advice
 
-from .register_images import sender_of
+from .register_images import DISCLOSE, disclosed_in, sender_of
 from .server_config_and_context import ApiContext, context_of
 
 PATH: Final = "/v1/marked-images"
@@ -72,6 +72,7 @@ PARAMETERS: Final = (
     ),
     Query(name="remove_prompts", about="whether to remove prompts; default: false", pattern=_FLAG),
     Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
+    DISCLOSE,
 )
 WAIT: Final = Query(
     name="wait", about="number of confirmations to wait for", maximum=CONFIRMATIONS_AWAITED_MAX
@@ -153,6 +154,7 @@ def _choices(request: web.Request) -> MarkChoices:
             keep_other_watermark=query_flag(request, "keep_other_watermark", default=False),
         ),
         idempotency_key=_idempotency_key(request),
+        disclose=disclosed_in(request),
     )
     if choices.publish and not choices.perceptual_hash:
         raise ApiProblem(400, "bad-request", "publish=true cannot be combined with perceptual_hash=false")

@@ -10,17 +10,28 @@ from typing import Final
 
 from aiohttp import web
 
+from facechain.media.disclosure import Disclosure, read_disclosures
 from facechain.media.pixels.pixel_hashing import MEDIA_TYPES
 from facechain.node.api.base.error_responses import ApiProblem, try_again
 from facechain.node.api.base.limits import REGISTRATIONS_MAX
 from facechain.node.api.base.marking_interface import RegistrationCredentials
-from facechain.node.api.base.parameters import check_media_type, read_body
+from facechain.node.api.base.parameters import check_media_type, query_flag, read_body
+from facechain.node.api.base.route_types import Query
 
 from .server_config_and_context import context_of
 
 ARCHIVE: Final = "application/zip"
 TAKEN: Final = (*MEDIA_TYPES, ARCHIVE)
 """Media types that `POST /v1/images` accepts."""
+DISCLOSE: Final = Query(
+    name="disclose",
+    about=f"private things to allow that would otherwise be refused, separated by commas: {', '.join(Disclosure)}",
+)
+YES: Final = Query(
+    name="yes",
+    about="whether to sign a batch that looks like a mistake; default: false",
+    pattern="^(true|false)$",
+)
 
 
 async def post_images(request: web.Request) -> web.Response:
@@ -33,6 +44,7 @@ async def post_images(request: web.Request) -> web.Response:
     sender, register = sender_of(request), context.config.register
     if register is None:
         raise _no_signer()
+    disclose, yes = disclosed_in(request), query_flag(request, YES.name, default=False)
     if context.load.registrations >= REGISTRATIONS_MAX:
         raise try_again(
             "busy",
@@ -42,10 +54,20 @@ async def post_images(request: web.Request) -> web.Response:
     try:
         body = await read_body(request, context.config.read_body_seconds)
         async with context.uploads.alone_if_large(body):
-            receipt = await register(body, key=sender.key, api=sender.api, token=sender.token)
+            receipt = await register(
+                body, key=sender.key, api=sender.api, token=sender.token, disclose=disclose, yes=yes
+            )
     finally:
         context.load.registrations -= 1
     return web.json_response(receipt, status=200 if receipt["resubmission"] else 202)
+
+
+def disclosed_in(request: web.Request) -> frozenset[str]:
+    """Return the kinds in a request's parameter `disclose`, which may be repeated."""
+    try:
+        return read_disclosures(request.query.getall(DISCLOSE.name, []))
+    except ValueError as error:
+        raise ApiProblem(400, "bad-request", str(error)) from error
 
 
 def sender_of(request: web.Request) -> RegistrationCredentials:

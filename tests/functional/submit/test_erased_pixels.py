@@ -38,12 +38,16 @@ def lab(tmp_path, capsys, monkeypatch):
     save("leaky", "a confidential prompt")
     save("cleaned")
     with lab.running():
-        lab.first = lab.json("submit --batch leaky --key publisher --wait 1")
+        lab.first = lab.json("submit --batch leaky --key publisher --wait 1 --disclose prompts")
         yield lab
 
 
 def mistakes(lab, folder, key="publisher", *options):
-    return " ".join(lab.json(f"submit --batch {folder} --key {key} --dry-run", *options)["likely_mistakes"])
+    return " ".join(
+        lab.json(f"submit --batch {folder} --key {key} --dry-run --disclose prompts", *options)[
+            "likely_mistakes"
+        ]
+    )
 
 
 def add_submitter(lab, name):
@@ -52,7 +56,6 @@ def add_submitter(lab, name):
 
 
 def test_the_guide_publishes_cleaned_images_after_an_erasure(lab, capsys, monkeypatch):
-    assert "never publish the same pixels" in lab.first["warnings"][0]
     assert mistakes(lab, "cleaned") == ""
     monkeypatch.setenv("FACECHAIN_PASSPHRASE", "a long passphrase")
     section = GUIDE.read_text("utf-8").partition("## If only the metadata must go")[2].partition("##")[0]
@@ -71,9 +74,9 @@ def test_the_guide_publishes_cleaned_images_after_an_erasure(lab, capsys, monkey
     assert fetched == {file.read_bytes() for file in Path("cleaned").iterdir()}
 
 
-def test_script_is_warned_and_goes_on_and_its_files_are_then_lost_for_every_key(lab):
+def test_script_goes_on_with_a_yes_and_its_files_are_then_lost_for_every_key(lab):
     lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
-    receipt = lab.json("submit --batch cleaned --key publisher --wait 1")
+    receipt = lab.json("submit --batch cleaned --key publisher --wait 1 --yes")
     assert (BARRED in receipt["likely_mistakes"][0], receipt["erased"]) == (True, 2)
     assert mistakes(lab, "cleaned") == "", "it is signed already"
     add_submitter(lab, "second")
@@ -94,7 +97,7 @@ def test_only_batches_whose_files_go_to_nodes_are_warned_of_also_after_a_rotatio
     save("theirs", "another prompt")
     lab.json(
         "erase",
-        lab.json("submit --batch theirs --key second --wait 1")["link"],
+        lab.json("submit --batch theirs --key second --wait 1 --disclose prompts --yes")["link"],
         "--key",
         "second",
         "--wait",
@@ -156,14 +159,14 @@ def test_dry_run_sends_no_hash_of_real_faces_from_crop(lab, monkeypatch):
     sent = []
     after_each_look_up(monkeypatch, sent.extend)
     Path("cleaned/crops.jsonl").write_text('{"format": "facechain-crops-1"}\n')
-    assert "show real people" in mistakes(lab, "cleaned")
+    assert run(["submit", "--batch", "cleaned", "--key", "publisher", "--dry-run"]) == 5
     assert sent == []
 
 
 def test_erasure_of_another_keys_copy_is_not_warned_of(lab):
     add_submitter(lab, "second")
     save("theirs", "another prompt")
-    link = lab.json("submit --batch theirs --key second --wait 1")["link"]
+    link = lab.json("submit --batch theirs --key second --wait 1 --disclose prompts --yes")["link"]
     lab.node.node.blocks_after_submit = 0
     lab.json("erase", link, "--key", "second")
     assert mistakes(lab, "cleaned") == ""

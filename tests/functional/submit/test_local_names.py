@@ -1,4 +1,4 @@
-"""No name of a local path, key or host is signed or served, unless the user chose it or was told beforehand."""
+"""No name of a local path, key or host is signed or served, unless the user chose it."""
 
 import json
 import re
@@ -25,7 +25,6 @@ from support.portrait_batches import put
 SIGNED = ("--key", "sam", "--wait", "1")
 TRAIN = ("train", "--preset", "tiny", "--images", "32", "--checkpoint-images", "16", "--device", "cpu")
 FOLDER = "ward 7 allergy study"
-NOTICE = "will be permanently public"
 
 
 def produce(generator, *options, out="batch"):
@@ -83,9 +82,7 @@ def everything_public(node):
     return b"\n".join(found)
 
 
-def test_no_marker_is_signed_or_served_unless_it_was_chosen_or_announced(
-    typed, image_node, data_dir, monkeypatch, capsys
-):
+def test_no_marker_is_signed_or_served_unless_it_was_chosen(typed, image_node, data_dir, monkeypatch, capsys):
     Path("MARKERhome").mkdir()
     monkeypatch.chdir("MARKERhome")
     monkeypatch.setattr(socket, "gethostname", lambda: "MARKERhost")
@@ -98,28 +95,21 @@ def test_no_marker_is_signed_or_served_unless_it_was_chosen_or_announced(
     signed = ("--key", "MARKERkey", "--wait", "1")
     write_folder(made_faces(people=40, per_person=1), Path("MARKERfaces"))
     write_generator(Path("MARKERfile.onnx"))
-    shutil.copy("MARKERfile.onnx", "MARKERtold.onnx")
+    shutil.copy("MARKERfile.onnx", "MARKERunnamed.onnx")
     for number, name in enumerate(("MARKERimages", "MARKERplain", "MARKERunmarked")):
         write_tree(name, {f"MARKERsub/MARKERimage{at}.png": image(10 * number + at) for at in range(2)})
     output(capsys, "certificate", "new", "Example Lab")
     typed(*TRAIN, "--data", "MARKERfaces", "--out", "MARKERrun")
     checkpoint = str(min(Path("MARKERrun").glob("checkpoints/*/generator.safetensors")))
-    printed = [
-        typed(*produce("MARKERrun", "--store", "MARKERstore", "--publish-model", *signed, out="MARKERa")),
-        typed(*produce(checkpoint, "--private", *signed, out="MARKERb")),
-        typed(*produce("MARKERfile.onnx", "--model", "MARKERchosen", *signed, out="MARKERc")),
-        typed("produce", "--images", "MARKERimages", "--model", "ours", "--out", "MARKERd", *signed),
-        typed("submit", "--batch", "MARKERplain", *signed),
-        typed("mark", "MARKERunmarked", "--out", "MARKERmarked", "--author", "MARKERkey"),
-        typed("submit", "--batch", "MARKERmarked", *signed),
-    ]
-    assert NOTICE not in words("".join(printed))
-    told = words(typed(*produce("MARKERtold.onnx", *signed, out="MARKERe")))
-    assert f'"MARKERtold" of the model {NOTICE}' in told
-    assert set(re.findall(rb"MARKER[a-z]+", everything_public(image_node))) == {
-        b"MARKERchosen",
-        b"MARKERtold",
-    }
+    typed(*produce("MARKERrun", "--store", "MARKERstore", "--publish-model", *signed, out="MARKERa"))
+    typed(*produce(checkpoint, "--private", *signed, out="MARKERb"))
+    typed(*produce("MARKERfile.onnx", "--model", "MARKERchosen", *signed, out="MARKERc"))
+    typed("produce", "--images", "MARKERimages", "--model", "ours", "--out", "MARKERd", *signed)
+    typed("submit", "--batch", "MARKERplain", *signed)
+    typed("mark", "MARKERunmarked", "--out", "MARKERmarked", "--author", "MARKERkey")
+    typed("submit", "--batch", "MARKERmarked", *signed)
+    typed(*produce("MARKERunnamed.onnx", *signed, out="MARKERe"))
+    assert set(re.findall(rb"MARKER[a-z]+", everything_public(image_node))) == {b"MARKERchosen"}
 
 
 def test_a_name_is_neutral_until_it_is_chosen_and_then_stays(runs, typed):
@@ -135,7 +125,7 @@ def test_a_name_is_neutral_until_it_is_chosen_and_then_stays(runs, typed):
     for number, generator in enumerate(
         ("copy", min(Path("run").glob("checkpoints/*/generator.safetensors")))
     ):
-        assert NOTICE not in words(typed(*produce(str(generator), "--no-submit", out=f"batch{number}")))
+        typed(*produce(str(generator), "--no-submit", out=f"batch{number}"))
         assert data_stage(f"batch{number}")["name"] == "Volunteers 2026"
 
 
@@ -145,46 +135,30 @@ def test_an_unusable_name_is_refused_before_training(name, capsys, tmp_path):
     assert "single line of text" in failure(capsys, *TRAIN, *arguments)[1]
 
 
-def test_an_older_run_keeps_its_name_with_a_notice_whose_command_replaces_it(runs, typed):
-    before = data_stage("old")
-    typed(*resume("old"))
-    assert data_stage("old") == before
-    text = words(typed(*produce("old", "--no-submit")))
-    assert f'"{FOLDER}" of the training data {NOTICE}' in text
-    assert "[y/N]" not in text
-    command = re.search(r"run `facechain (train.*?)`", text)[1].replace("FACES", shlex.quote(FOLDER))
-    typed(*shlex.split(command))
-    assert NOTICE not in words(typed(*produce("old", *SIGNED, out="renamed")))
-    assert data_stage("renamed")["name"] == "NAME"
-
-
-def test_the_advice_for_an_older_generator_without_its_run_ends_the_notice(runs, typed):
-    shutil.rmtree("old/checkpoints")
-    assert f'change it to "{NEUTRAL_NAME}"' in words(typed(*produce("old", "--no-submit")))
-    Path("old/stage.json").write_text(Path("old/stage.json").read_text().replace(FOLDER, NEUTRAL_NAME))
-    assert NOTICE not in words(typed(*produce("old", "--no-submit", out="second")))
-
-
 @pytest.mark.parametrize("generator", ["old", "ward 7.onnx"])
-def test_a_private_batch_asks_about_a_local_name_until_it_is_on_the_chain(generator, runs, typed):
+def test_a_local_name_becomes_neutral_in_produced_and_generated_batches(generator, runs, typed, image_node):
     write_generator(Path("ward 7.onnx"))
-    assert NOTICE in words(typed(*produce(generator, "--private", *SIGNED), code=5))
-    assert not list(Path().glob("*batch*"))
-    text = words(typed(*produce(generator, "--private", *SIGNED), answer="y"))
-    assert text.count(NOTICE) == 1
-    assert text.count("[y/N]") == 1
-    assert NOTICE not in words(typed(*produce(generator, "--private", *SIGNED, out="next")))
-
-
-@pytest.mark.parametrize("generator", ["old", "ward 7.onnx"])
-def test_submitting_generated_images_gives_the_notice_too(generator, runs, typed):
-    write_generator(Path("ward 7.onnx"))
+    typed(*produce(generator, "--private", *SIGNED))
     typed("generate", "--generator", generator, "--count", "2", "--out", "faces")
-    assert NOTICE in words(typed("submit", "--batch", "faces", "--private", *SIGNED, code=5))
+    typed("submit", "--batch", "faces", "--private", *SIGNED)
+    assert b"ward 7" not in everything_public(image_node)
 
 
-def test_a_second_name_for_the_same_data_is_pointed_out_once(runs, typed, capsys):
-    first = output(capsys, *produce("old", *SIGNED))["receipt"]["stages"][0]["id"]
+@pytest.fixture
+def old_name(runs, capsys, monkeypatch):
+    """Register the older run under the name of its folder, as its release did, and return the batch's stages."""
+    with monkeypatch.context() as patch:
+        patch.setattr("facechain.media.dataset.local_names._is_named_after_data", lambda _: False)
+        return output(capsys, *produce("old", *SIGNED))["receipt"]["stages"]
+
+
+def test_a_name_that_is_already_registered_stays(old_name, capsys):
+    again = output(capsys, *produce("old", *SIGNED, out="second"))
+    assert again["receipt"]["stages"][0]["id"] == old_name[0]["id"]
+
+
+def test_a_second_name_for_the_same_data_is_pointed_out_once(old_name, typed):
+    first = old_name[0]["id"]
     text = words(typed(*produce("run", *SIGNED, out="second")))
     assert f'the training data as "{FOLDER}" (stage {first})' in text
     assert "must name both" in text
@@ -192,9 +166,8 @@ def test_a_second_name_for_the_same_data_is_pointed_out_once(runs, typed, capsys
 
 
 @pytest.mark.parametrize("label", ["dataset", "training"])
-def test_a_new_name_does_not_get_past_a_withdrawal(label, runs, typed, image_node, capsys):
-    stages = output(capsys, *produce("old", *SIGNED))["receipt"]["stages"]
-    (withdrawn,) = (stage["id"] for stage in stages if stage["label"] == label)
+def test_a_new_name_does_not_get_past_a_withdrawal(label, old_name, typed, image_node):
+    (withdrawn,) = (stage["id"] for stage in old_name if stage["label"] == label)
     put(image_node, Retract(target=bytes.fromhex(withdrawn), record=None, reason="a leak"), key=ADMIN)
     typed(*produce("run", "--no-submit", out="waiting"))
     assert withdrawn in typed("submit", "--batch", "waiting", *SIGNED, code=5)

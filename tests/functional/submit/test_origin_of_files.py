@@ -12,15 +12,18 @@ from facechain.client import ClientError, NodeClient
 from facechain.client.base.low_level_client import NodeApi
 from facechain.gan.privacy.pair_sheet import write_pair_sheet
 from facechain.media.anonymization import ALIGNED, anonymize_files
+from facechain.media.dataset.layout import MEDOIDS_FILE
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.system.files.file_names import ORIGIN_FILE
 from support.chain import SUBMITTER
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
 
 SIGNED = ("--key", "sam", "--wait", "1")
+DISCLOSE = ("--disclose", "crops")
 PRODUCE = ("produce", "--model", "ours", "--clusters", "1", "--out", "batch", "--images")
 CROPS = {"single/a-1.png": image(1), "crops.jsonl": b'{"format": "facechain-crops-1"}\n'}
-ASKS, REFUSED, PRIVATE, SILENT = "asks", "refused", "private", "silent"
+CROP, REFUSED, PRIVATE, SILENT = "needs disclosure", "refused", "private", "silent"
 
 
 def crops():
@@ -67,13 +70,13 @@ COMMANDS = {
 ORIGINS = (crops, sheet, anonymized, honest)
 TABLE = {
     # way, and the forms that it takes: the outcome for each of ORIGINS
-    ("submit", "folder subfolder file zip"): (ASKS, REFUSED, PRIVATE, SILENT),
-    ("publish folder", "folder subfolder zip"): (ASKS, REFUSED, REFUSED, SILENT),
-    ("produce", "folder subfolder zip link"): (ASKS, REFUSED, REFUSED, SILENT),
-    ("produce only", "folder"): (ASKS, REFUSED, REFUSED, SILENT),
-    ("mark", "folder subfolder file zip link"): (ASKS, REFUSED, REFUSED, SILENT),
-    ("python", "folder subfolder file zip"): (ASKS, REFUSED, PRIVATE, SILENT),
-    ("python list", "file"): (ASKS, REFUSED, PRIVATE, SILENT),
+    ("submit", "folder subfolder file zip"): (CROP, REFUSED, PRIVATE, SILENT),
+    ("publish folder", "folder subfolder zip"): (CROP, REFUSED, REFUSED, SILENT),
+    ("produce", "folder subfolder zip link"): (CROP, REFUSED, REFUSED, SILENT),
+    ("produce only", "folder"): (CROP, REFUSED, REFUSED, SILENT),
+    ("mark", "folder subfolder file zip link"): (CROP, REFUSED, REFUSED, SILENT),
+    ("python", "folder subfolder file zip"): (CROP, REFUSED, PRIVATE, SILENT),
+    ("python list", "file"): (CROP, REFUSED, PRIVATE, SILENT),
 }
 CELLS = [
     pytest.param(way, form, origin, outcome, id=f"{way}-{form}-{origin.__name__}")
@@ -84,14 +87,13 @@ CELLS = [
 
 
 def outcome_in_python(images):
-    """A program cannot be asked, so it finds the warning in the receipt."""
     with NodeClient() as node:
         try:
             receipt = node.submit(images, key=SUBMITTER, wait=1)
         except ClientError as error:
+            if "show real people" in str(error):
+                return CROP
             return REFUSED if "real faces" in str(error) else str(error)
-    if any("show real people" in warning for warning in receipt.likely_mistakes):
-        return ASKS
     return SILENT if receipt.to_json()["publication"] == "published" else PRIVATE
 
 
@@ -103,25 +105,43 @@ def test_each_origin_has_its_outcome_on_each_way(way, form, origin, outcome, *, 
         return
     if way == "mark":
         output(capsys, "certificate", "new", "Example Lab")
-    text = " ".join(typed(*COMMANDS[way](path), code={ASKS: 5, REFUSED: 3}.get(outcome, 0)).split())
-    assert ("show real people" in text) == (outcome == ASKS)
-    assert ("[y/N]" in text) == (outcome == ASKS)
+    text = " ".join(
+        typed(
+            *COMMANDS[way](path), code={CROP: 5, REFUSED: 5 if origin is sheet else 3}.get(outcome, 0)
+        ).split()
+    )
+    assert ("show real people" in text) == (outcome == CROP)
+    assert ("--disclose crops" in text) == (outcome == CROP)
     assert ("private:" in text) == (outcome == PRIVATE)
     if outcome == REFUSED:
         assert ("real faces" if origin is sheet else "anonymised") in text
-    if outcome in {ASKS, REFUSED}:
+    if outcome in {CROP, REFUSED}:
         assert not Path("batch").exists()
         assert not list(Path("marked").rglob("*.png"))
 
 
-@pytest.mark.parametrize("way", ["submit", "produce", "mark"])
-@pytest.mark.parametrize("options, answer, questions", [((), "y", 1), (("--yes",), "", 0)])
-def test_real_faces_go_on_after_one_warning(way, options, answer, questions, *, typed, capsys):
-    crops()
+@pytest.mark.parametrize("options", [(), ("--remove-prompts",)])
+def test_a_copy_is_recognised_by_its_label_also_after_marking(options, typed, capsys):
+    write_tree("ours", {"1.png": OriginLabel.REAL_FACES.written_into(image(1))})
     output(capsys, "certificate", "new", "Example Lab")
-    text = " ".join(typed(*COMMANDS[way]("ours"), *options, answer=answer).split())
-    assert text.count("show real people") == 1
-    assert text.count("[y/N]") == questions
+    typed(*COMMANDS["mark"]("ours"), "--yes", code=5)
+    typed(*COMMANDS["mark"]("ours"), *options, *DISCLOSE)
+    assert "show real people" in " ".join(typed(*COMMANDS["submit"]("marked"), "--private", code=5).split())
+
+
+def test_a_copy_of_an_anonymised_photograph_is_treated_like_its_original(typed, capsys):
+    write_tree("copy", {"1.png": anonymized().read_bytes()})
+    output(capsys, "certificate", "new", "Example Lab")
+    assert output(capsys, *COMMANDS["submit"]("copy"))["publication"] == "private"
+    for way in ("mark", "produce"):
+        assert "anonymised" in typed(*COMMANDS[way]("copy"), code=3)
+
+
+def test_the_sheets_of_clustered_crops_are_never_published(typed):
+    write_tree("ours", {f"{n}.png": OriginLabel.REAL_FACES.written_into(image(n)) for n in range(4)})
+    typed("cluster", "--images", "ours", "--out", "clusters", "--clusters", "2", "--cluster-by", "pixels")
+    text = typed(*COMMANDS["submit"](f"clusters/{MEDOIDS_FILE}"), *DISCLOSE, code=5)
+    assert "real faces" in " ".join(text.split())
 
 
 @pytest.mark.parametrize(
@@ -137,8 +157,7 @@ def test_real_faces_are_still_known_after_a_script_has_made_copies(steps, paths,
     crops()
     output(capsys, "certificate", "new", "Example Lab")
     for step in steps:
-        assert run(list(step)) == 0
-        assert "show real people" in " ".join(capsys.readouterr().err.split())
+        typed(*step, *DISCLOSE)
     shutil.rmtree("ours")
     for path in (*paths, shutil.make_archive("all", "zip", ".", paths[0])):
         assert "show real people" in " ".join(typed(*COMMANDS["submit"](path), code=5, is_piped=True).split())
@@ -147,7 +166,7 @@ def test_real_faces_are_still_known_after_a_script_has_made_copies(steps, paths,
 def test_only_the_copies_of_real_faces_get_a_record_and_it_names_nothing(typed, capsys):
     write_tree("all", {f"ward 7/{name}": data for name, data in CROPS.items()} | {"fake/1.png": image(2)})
     output(capsys, "certificate", "new", "Example Lab")
-    output(capsys, "mark", "all", "--out", "marked")
+    output(capsys, "mark", "all", "--out", "marked", *DISCLOSE)
     (record,) = (name for name in read_tree("marked") if name.endswith(ORIGIN_FILE))
     assert json.loads(Path("marked", record).read_text()) == {
         "format": "facechain-origin-1",
@@ -159,7 +178,7 @@ def test_only_the_copies_of_real_faces_get_a_record_and_it_names_nothing(typed, 
 def test_a_real_face_that_could_not_be_marked_leaves_no_record(typed, capsys):
     output(capsys, "certificate", "new", "Example Lab")
     write_tree("marked", {"a-1.png": image(2)})
-    assert run(list(COMMANDS["mark"](str(crops())))) != 0
+    assert run([*COMMANDS["mark"](str(crops())), *DISCLOSE]) != 0
     assert list(read_tree("marked")) == ["a-1.png"]
 
 
@@ -174,9 +193,9 @@ def test_an_honest_batch_beside_crops_gets_no_alarm(typed, capsys):
 @pytest.mark.parametrize(
     "way, form", [("submit", "file"), ("publish folder", "folder"), ("produce", "folder")]
 )
-def test_the_node_is_asked_about_no_image_before_the_answer(way, form, typed, monkeypatch):
+def test_the_node_is_asked_about_no_refused_crop(way, form, typed, monkeypatch):
     file, asked, call = crops(), [], NodeApi.call
-    typed(*COMMANDS["submit"](str(file)), "--private", answer="y")
+    typed(*COMMANDS["submit"](str(file)), "--private", *DISCLOSE)
 
     async def recording(self, method, path, *arguments, **options):
         asked.append(path)

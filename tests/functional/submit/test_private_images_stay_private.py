@@ -1,18 +1,17 @@
-"""Images that were submitted as private or encrypted do not become more public without a question."""
+"""Images that were submitted as private or encrypted do not become more public unless they are disclosed."""
 
 import re
 import shlex
-from pathlib import Path
 
 import pytest
 
-from facechain.client import NodeClient
 from facechain.client.submitting.outbox.archive import OutboxArchive
-from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
+from facechain.client.submitting.outbox.store import Outbox
 from support.commands import output
 from support.folder_trees import image, write_tree
 
 SIGNED = ("--key", "sam", "--wait", "1")
+DISCLOSE = ("--disclose", "withheld")
 FACES = {f"a/{number}.png": image(number) for number in range(3)}
 
 
@@ -20,8 +19,8 @@ def submit(path, *options):
     return "submit", "--batch", path, *SIGNED, *options
 
 
-def is_asked(text, was="private"):
-    return f"submitted as {was}" in " ".join(text.split()) and "[y/N]" in text
+def is_refused(text, was="private"):
+    return f"submitted as {was}" in " ".join(text.split()) and "--disclose withheld" in text
 
 
 @pytest.mark.parametrize("option, was", [("--private", "private"), ("--encrypt", "encrypted")])
@@ -42,58 +41,45 @@ def test_private_images_are_found_under_any_path(option, was, again, typed):
     write_tree("ours", FACES)
     write_tree("saved again", {"x.tiff": image(2, kind="TIFF"), "y.tiff": image(9, kind="TIFF")})
     typed(*submit("ours", option))
-    assert is_asked(typed(*again, code=5, is_piped=True), was)
+    assert is_refused(typed(*again, code=5, is_piped=True), was)
 
 
 def test_a_produced_batch_keeps_its_seed_and_the_printed_command_keeps_it_private(typed, capsys):
     output(capsys, "produce", "--generator", "portraits", "--count", "1", "--out", "batch", "--no-submit")
     typed(*submit("batch", "--private"))
     text = typed(*submit("batch"), code=5)
-    assert "along with its seed" in " ".join(text.split())
-    assert is_asked(typed(*submit("batch/images"), code=5))
-    typed(*submit("batch/images"), answer="y")
-    assert is_asked(typed(*submit("batch"), code=5))  # the seed is still private
+    assert is_refused(typed(*submit("batch/images"), code=5))
     command = shlex.split(re.search(r"run\s+`facechain (.*)`", text)[1])
     assert output(capsys, *command)["publication"] == "private"
 
 
-def test_archived_batches_count_and_dropped_ones_do_not(typed, data_dir, image_node):
+def test_archived_batches_count_and_the_node_remembers_dropped_ones(typed, data_dir, image_node):
     typed(*submit(str(write_tree("ours", FACES)), "--private"))
     outbox = Outbox(data_dir / "outbox")
     archive = OutboxArchive(outbox, image_node.genesis.network_id)
     archive.add(outbox.batches()[0], 1)
-    assert is_asked(typed(*submit("ours/a/1.png"), code=5))
+    assert is_refused(typed(*submit("ours/a/1.png"), code=5))
     archive.newest_first()[0].drop()
-    assert "warning" not in typed(*submit("ours/a/1.png"))
+    assert is_refused(typed(*submit("ours/a/1.png"), code=5))
 
 
-def test_only_what_is_not_public_yet_is_asked_about(typed):
+def test_only_what_is_not_public_yet_is_refused_about(typed):
     typed(*submit(str(write_tree("ours", FACES)), "--private"))
     write_tree("some", {"0.png": image(0), "1.png": image(1)})
-    assert is_asked(typed(*submit("some", "--unpublished"), answer="y"))
-    assert is_asked(typed(*submit("ours/a/1.png"), answer="y"))
+    typed(*submit("some", "--unpublished", *DISCLOSE))
+    assert is_refused(typed(*submit("ours/a/1.png"), code=5))
+    typed(*submit("ours/a/1.png", *DISCLOSE))
     assert "warning" not in typed(*submit(str(write_tree("new", {"1.png": image(1), "7.png": image(7)}))))
     assert "ours/a/2.png" in typed(*submit("ours/a", "--unpublished"), code=5)
 
 
 def test_a_registration_without_files_does_not_make_the_files_public(typed):
     typed(*submit(str(write_tree("ours", FACES)), "--private"))
-    typed(*submit("ours/a", "--no-objects"), answer="y")
+    typed(*submit("ours/a", "--no-objects", *DISCLOSE))
     assert "[y/N]" not in typed(*submit("ours/a/1.png", "--no-objects"))
-    assert is_asked(typed(*submit("ours/a/2.png"), code=5))
+    assert is_refused(typed(*submit("ours/a/2.png"), code=5))
 
 
-def test_staying_private_is_not_asked_about(typed):
+def test_staying_private_is_not_refused(typed):
     typed(*submit(str(write_tree("ours", FACES)), "--private"))
     assert "[y/N]" not in typed(*submit("ours/a/1.png", "--encrypt"))
-
-
-def test_a_program_is_warned_and_no_public_batch_is_opened(typed, monkeypatch):
-    typed(*submit(str(write_tree("public", {"9.png": image(9)}))))
-    typed(*submit(str(write_tree("ours", FACES)), "--private"))
-    opened, records = [], OutboxBatch.records
-    monkeypatch.setattr(OutboxBatch, "records", lambda batch: opened.append(batch.draft()) or records(batch))
-    with NodeClient(data_dir=Path("data")) as node:
-        (warning,) = node.dry_run([image(1)]).likely_mistakes
-    assert "submitted as private" in warning
-    assert [draft.public for draft in opened] == [False]

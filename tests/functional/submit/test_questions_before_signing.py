@@ -1,6 +1,5 @@
-"""At a terminal, `submit`, `produce`, `retract` and `erase` ask before a likely mistake. A script gets a warning."""
+"""At a terminal, `submit`, `produce`, `retract` and `erase` ask before a likely mistake. A script needs --yes."""
 
-import io
 import re
 import shlex
 import shutil
@@ -8,10 +7,9 @@ from pathlib import Path
 
 import pytest
 from PIL import Image
-from PIL.PngImagePlugin import PngInfo
 
 from facechain.cli.main import run
-from facechain.client import NodeClient
+from facechain.client import NodeClient, RefusedError
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.folder_trees import image, read_tree, write_tree
@@ -53,59 +51,30 @@ def test_unlike_groups_are_asked_about_and_no_group_is_suggested(typed, capsys):
     assert read_tree("theirs") == MIXED
 
 
-@pytest.mark.parametrize("options, answer", [((), "y"), (("--yes",), ""), (("--json",), "")])
+@pytest.mark.parametrize("options, answer", [((), "y"), (("--yes",), "")])
 def test_yes_goes_on_and_the_same_command_is_not_asked_again(typed, options, answer):
     write_tree("ours", MIXED)
     assert "dissimilar groups" in words(typed(*PUBLISH, *options, answer=answer))
     assert "dissimilar groups" not in words(typed(*PUBLISH))
 
 
-def test_script_gets_a_warning_and_a_plain_set_none(typed, capsys):
+def test_script_needs_a_yes_and_a_plain_set_none(typed, capsys):
     write_tree("ours", MIXED)
-    assert "dissimilar groups" in output(capsys, *PUBLISH)["likely_mistakes"][0]
+    assert run([*PUBLISH, "--json"]) == 5
+    assert "dissimilar groups" in output(capsys, *PUBLISH, "--yes")["likely_mistakes"][0]
     write_tree("plain", {f"{name}/1.png": image(10 + number) for number, name in enumerate("abcde")})
     assert "warning" not in typed("submit", "--batch", "plain", "--publish-folder", *SIGNED)
 
 
-def save_with_metadata(name, number, *, has_position):
-    exif, text = Image.Exif(), PngInfo()
-    text.add_text("parameters", "a cat\nSteps: 20, Sampler: Euler a, CFG scale: 7, Seed: 1")
-    if has_position:
-        exif.get_ifd(0x8825).update({1: "N", 2: (52.0, 31.0, 12.0)})
-    Path(name).parent.mkdir(exist_ok=True)
-    Image.open(io.BytesIO(image(number))).save(name, exif=exif.tobytes(), pnginfo=text)
-
-
-@pytest.mark.parametrize("batch", ["ours", "ours/1.png"], ids=["folder", "one file"])
-def test_gps_position_is_asked_about_before_it_is_published(typed, capsys, batch):
-    save_with_metadata("ours/1.png", 1, has_position=True)
-    submit = ("submit", "--batch", batch, *SIGNED)
-    assert words(typed(*submit, "--dry-run")).count("GPS positions") == 1
-    assert "GPS positions" in words(typed(*submit, code=5))
-    assert words(typed(*submit, answer="y")).count("GPS positions") == 1
-    assert "[y/N]" not in typed(*submit)
-    assert any("GPS positions" in warning for warning in output(capsys, *submit)["warnings"])
-
-
-def test_gps_position_in_a_sidecar_is_asked_about_and_published_unchanged(typed):
+def test_gps_position_in_a_sidecar_is_refused_or_published_unchanged(typed):
     sidecar = '<rdf:Description exif:GPSLatitude="52,31.2N"/>'.encode("utf-16")
     write_tree(
         Path("ours"), FACES | {"fake/1.png.XMP": sidecar, "fake/2.xmp": b'<rdf:Description xmp:Rating="3"/>'}
     )
     question = words(typed(*PUBLISH, code=5))
-    assert "GPS positions in these files: ours/fake/1.png.XMP." in question
-    typed(*PUBLISH, answer="y")
+    assert "positions (ours/fake/1.png.XMP)" in question
+    typed(*PUBLISH, "--disclose", "metadata")
     assert Path("ours/fake/1.png.XMP").read_bytes() == sidecar
-
-
-def test_metadata_is_not_asked_about_in_a_pipe_for_prompts_or_if_it_stays_unpublished(typed):
-    for number, name in enumerate(("piped", "prompt", "unpublished", "later")):
-        save_with_metadata(f"{name}/1.png", number, has_position=name != "prompt")
-    assert "GPS positions" in words(typed("submit", "--batch", "piped", *SIGNED, is_piped=True))
-    assert "prompts" in typed("submit", "--batch", "prompt", *SIGNED)
-    assert "warning" not in typed("submit", "--batch", "unpublished", "--unpublished", *SIGNED)
-    assert "warning" not in typed("submit", "--batch", "later", "--no-objects", *SIGNED)
-    assert "GPS positions" in words(typed("submit", "--batch", "later", *SIGNED, code=5))
 
 
 @pytest.mark.parametrize(
@@ -184,9 +153,9 @@ def test_ask_names_every_folder_and_needs_a_yes(typed, capsys):
         assert [row for row in rows if row not in words(text)] == []
 
 
-def test_command_with_piped_output_is_not_asked(typed):
+def test_command_with_piped_output_is_asked(typed):
     write_tree("ours", MIXED)
-    assert "dissimilar groups" in words(typed(*PUBLISH, is_piped=True))
+    assert "dissimilar groups" in words(typed(*PUBLISH, is_piped=True, code=5))
 
 
 @pytest.mark.parametrize(
@@ -204,17 +173,10 @@ def test_more_public_version_is_asked_about_even_if_piped(typed, capsys, data_di
         assert "more public" not in words(typed(*version, option))
 
 
-def test_encrypted_folder_that_is_submitted_again_in_plain_is_asked_about(typed):
-    write_tree("ours", FACES)
-    typed(*PLAIN, "--encrypt")
-    assert meant(typed(*PLAIN, code=5, is_piped=True))[-1] == "--encrypt"
-    assert "more public" in words(typed(*PLAIN, "--json"))
-
-
 def test_masks_among_the_faces_of_a_shard_are_withdrawn_by_a_pattern(typed, capsys):
     files = {f"{n}.{kind}.png": image(10 * k + n) for n in range(5) for k, kind in enumerate(("face", "seg"))}
     shutil.make_archive("ours/00000", "tar", write_tree("loose", files))
-    first = output(capsys, *PUBLISH, "--no-objects")["link"]
+    first = output(capsys, *PUBLISH, "--no-objects", "--yes")["link"]
     command = meant(typed(*PUBLISH, "--no-objects", "--attach", "*.seg.png", "--replaces", first))
     assert command[1] == "ours/00000.tar/*.seg.png"
     typed(*command, "--wait", "1")
@@ -267,46 +229,26 @@ def producing(typed, capsys, monkeypatch):
     return ("produce", *source, "--out", "second", "--replaces", link)
 
 
-def test_produce_asks_about_a_dropped_title_and_terms_before_it_makes_the_batch(typed, producing):
-    asked = typed(*producing, *SIGNED, code=5)
-    assert ('"Our faces"' in words(asked), '"CC BY 4.0"' in words(asked)) == (True, True)
-    assert not list(Path().glob("*second*"))
-    receipt = typed(*meant(asked))
-    assert ("Our faces" in receipt, "CC BY 4.0" in receipt, "has none" in words(receipt)) == (
-        True,
-        True,
-        False,
-    )
-
-
-@pytest.mark.parametrize("options, answer, questions", [((), "y", 1), (("--yes",), "", 0)])
-def test_produce_goes_on_after_one_warning(typed, producing, options, answer, questions):
-    text = words(typed(*producing, *SIGNED, *options, answer=answer))
-    assert (text.count("has the title"), text.count("[y/N]")) == (1, questions)
-
-
-def test_produced_folder_that_drops_the_title_is_asked_about_when_it_is_submitted(typed, producing, capsys):
-    output(capsys, *producing, "--no-submit")
-    submit = ("submit", "--batch", "second", *SIGNED)
-    asked = typed(*submit, code=5)
-    assert "has the title" in words(asked)
-    receipt = output(capsys, *meant(asked))
-    assert receipt["title"] == "Our faces"
-    (warning,) = receipt["likely_mistakes"]
-    assert "has the terms" in warning  # they cannot be added to a produced folder
+def test_produce_notes_a_dropped_title_and_terms_once(typed, producing):
+    text = words(typed(*producing, *SIGNED))
+    assert text.count("has the title") == 1
+    assert text.count("has the terms") == 1
 
 
 @pytest.mark.parametrize("has_outbox", [True, False])
-def test_changed_folder_without_replaces_is_asked_about(typed, capsys, data_dir, has_outbox):
+def test_changed_folder_without_replaces_gets_a_note_with_the_newest_link(
+    typed, capsys, data_dir, has_outbox
+):
     write_tree("ours", FACES)
-    links = [output(capsys, *PUBLISH)["link"]]
+    link = output(capsys, *PUBLISH)["link"]
     for text in (b"second", b"third"):
         if not has_outbox:
             shutil.rmtree(data_dir / "outbox")
         write_tree("ours", {"README.md": text})
-        command = meant(typed(*PUBLISH, code=5))
-        assert command[-2:] == ["--replaces", links[-1]]
-        links.append(typed(*command, answer="y").split()[-1])
+        assert link in output(capsys, *PUBLISH, "--dry-run")["likely_mistakes"][0]
+        link = output(capsys, *PUBLISH, "--replaces", link)["link"]
+    write_tree("ours", {"README.md": b"fourth"})
+    assert "published before" in output(capsys, *PUBLISH)["likely_mistakes"][0]
 
 
 def test_reused_folder_with_other_images_is_a_new_batch(typed):
@@ -343,10 +285,12 @@ def test_erasing_attachments_names_the_versions_that_still_have_them(typed, caps
     assert "warning" not in typed(*meant(text.replace("KEY", "sam")), "--wait", "1")
 
 
-def test_python_client_gets_the_warning_and_can_choose(typed):
+def test_python_client_is_refused_and_can_choose(typed):
     folder = write_tree("ours", MIXED)
     with NodeClient() as node:
         assert "dissimilar groups" in node.dry_run(folder, publish_folder=True).likely_mistakes[0]
+        with pytest.raises(RefusedError, match="yes=True"):
+            node.submit(folder, key=SUBMITTER, publish_folder=True)
         receipt = node.submit(folder, key=SUBMITTER, publish_folder=True, register=["fake"])
     assert (receipt.registered, receipt.likely_mistakes) == ((("fake/*.png", 3),), ())
 

@@ -153,7 +153,9 @@ def test_printed_command_spares_a_copy_of_a_face_and_works_for_an_archive(capsys
     files = FACES | {"assets/logo.png": image(7), "assets/sample.png": FACES["fake/0.png"]}
     Path("set.zip").write_bytes(zipped(files))
     submit = ("submit", "--batch", "set.zip", "--publish-folder", *SIGNED, f"--data-dir={data_dir}")
-    second = output(capsys, *submit, "--register", "fake", "--replaces", output(capsys, *submit)["link"])
+    second = output(
+        capsys, *submit, "--register", "fake", "--replaces", output(capsys, *submit, "--yes")["link"]
+    )
     advice = re.search("unpack .*set.zip into FOLDER, and run `facechain (.*)`", second["likely_mistakes"][0])
     command = shlex.split(advice[1])
     assert command[-2:] == ["--data-dir", str(data_dir)]

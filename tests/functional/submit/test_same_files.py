@@ -76,7 +76,7 @@ def test_all_five_commands_find_and_leave_out_the_same_files(untidy, tmp_path, c
     assert run(["certificate", "new", "Example GmbH"]) == 0
     capsys.readouterr()
     expected = [f"{untidy}/{name}" for name in IMAGES]
-    assert printed(*submit(untidy, "--wait", "1"))[0] == 0
+    assert printed(*submit(untidy, "--wait", "1", "--yes"))[0] == 0
     assert list(read_batch(untidy).names) == IMAGES
     for command, key, exit_code in (
         ("audit", "subject", 0),

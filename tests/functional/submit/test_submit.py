@@ -132,7 +132,7 @@ def test_a_folder_as_people_keep_it_has_one_receipt(node: ApiThread, tmp_path: P
     code, err = failure(capsys, *submit(path))
     assert (code, "cut.png: the image is damaged or incomplete" in err) == (3, True)
     node.node.blocks_after_submit = 1
-    receipt = output(capsys, *submit(path, "--skip-damaged", "--wait", "1"))
+    receipt = output(capsys, *submit(path, "--skip-damaged", "--wait", "1", "--yes"))
     assert [item["images"] for item in receipt["parts"]] == [3, 1]
     assert (receipt["images"], receipt["left_out"]) == (4, ["README.txt", str(path / "cut.png")])
     with node.node.chain.snapshot() as snapshot:

@@ -166,6 +166,6 @@ def test_listed_id_is_accepted_for_all_parts(two_parts, capsys, data_dir, has_ou
 
 def test_receipt_warns_if_its_id_leads_to_an_earlier_registration(two_parts, capsys):
     assert output(capsys, *submit(two_parts, "--private"))["warnings"] == []
-    receipt = output(capsys, *submit(two_parts))
+    receipt = output(capsys, *submit(two_parts, "--disclose", "withheld"))
     assert "use the link" in receipt["warnings"][0]
     assert receipt["batches"][0] in receipt["link"]

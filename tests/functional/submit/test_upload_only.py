@@ -26,7 +26,7 @@ SET = FACES | {
     "points.zip": zipped({"1": b"1"}),
     "empty": b"",
 }
-SIGNED = ("--key", "sam", "--wait", "1")
+SIGNED = ("--key", "sam", "--wait", "1", "--yes")
 FOLDER = ("--publish-folder", "--attach", "masks")
 
 
@@ -174,7 +174,20 @@ def test_erased_attachments_reach_neither_their_batch_nor_a_strangers(capsys, up
     receipt = publish(capsys, SET, *FOLDER)
     output(capsys, "erase", receipt["link"], "--attachments", *SIGNED)
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
-    output(capsys, "submit", "--batch", "ours", *FOLDER, "--no-objects", "--key", "other", "--wait", "1")
+    output(
+        capsys,
+        "submit",
+        "--batch",
+        "ours",
+        *FOLDER,
+        "--no-objects",
+        "--disclose",
+        "withheld",
+        "--key",
+        "other",
+        "--wait",
+        "1",
+    )
     lose_files()
     result = upload("ours")
     assert result["batches"][0]["gone"] == ["the file list with its attachments (erased)"]
@@ -217,7 +230,9 @@ def test_python_client_uploads_what_was_kept_back(capsys, data_dir):
 def test_private_images_are_not_sent_for_a_strangers_batch(capsys, upload, data_dir, monkeypatch, options):
     publish(capsys, FACES, "--private")
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
-    publish(capsys, {"public.png": image(9)}, *options, "--no-objects", "--key", "other")
+    publish(
+        capsys, {"public.png": image(9)}, *options, "--no-objects", "--key", "other", "--disclose", "withheld"
+    )
     sent, read, send = [], copy_upload.HashedCopy.read_images, copy_upload.send_attachments
 
     def note_images(copy, names):

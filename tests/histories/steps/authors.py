@@ -32,7 +32,9 @@ AUTHORS = ("ann", "ann", "ben")
 def _submit(world, at, data, more="", *, mines=True):
     data.write()
     world.sets[data.number] = data
-    line = f"submit --batch {data.folder} {OPTIONS[data.kind]} {more} --yes"
+    line = (
+        f"submit --batch {data.folder} {OPTIONS[data.kind]} {more} --yes --disclose withheld,prompts,previews"
+    )
     before = world.chain(at)
     if not _sign_batch(world, at, data, line, mines=mines):
         return False

@@ -21,19 +21,17 @@ def test_numbers_texts_and_patterns_are_not_random(seed):
 
 
 @pytest.mark.parametrize(
-    "options, is_warned",
+    "options, is_guessable",
     [
         (("--private", "--seed", "2026"), True),
         (("--encrypt", "--seed", "2026"), True),
         (("--private", "--seed", RANDOM.upper()), False),
         (("--private",), False),
-        (("--seed", "2026"), False),
     ],
 )
-def test_a_private_batch_warns_unless_its_seed_is_random(options, is_warned, run_folder, tmp_path):
+def test_a_private_batch_records_whether_its_seed_is_random(options, is_guessable, run_folder, tmp_path):
     places = ("--generator", run_folder, "--out", tmp_path / "batch", "--store", tmp_path / "store")
     arguments = (*places, "--count", 2, "--clusters", 1, "--no-submit", "--json", *options)
     result = CliRunner().invoke(produce, list(map(str, arguments)))
     assert result.exit_code == 0, (result.output, result.exception)
-    assert ("warning: this --seed can be guessed" in result.stderr) == is_warned
-    assert len(json.loads(result.stdout)["warnings"]) == is_warned
+    assert json.loads((tmp_path / "batch/batch.json").read_text())["random_seed"] != is_guessable

@@ -2,7 +2,7 @@
 
 import pytest
 
-from facechain.media.marks.facts.sensitive_metadata import POSITIONS, find_sidecar_disclosures
+from facechain.media.marks.facts.sensitive_metadata import POSITIONS, find_file_disclosures
 
 
 def sidecar(description):
@@ -23,7 +23,7 @@ def sidecar(description):
     ids=["attribute", "drone", "element", "nested"],
 )
 def test_position_is_found(description, encoding):
-    assert find_sidecar_disclosures(sidecar(description).encode(encoding)) == (POSITIONS,)
+    assert find_file_disclosures("a.xmp", sidecar(description).encode(encoding)) == (POSITIONS,)
 
 
 @pytest.mark.parametrize(
@@ -36,4 +36,4 @@ def test_position_is_found(description, encoding):
     ],
 )
 def test_sidecar_without_a_position_discloses_nothing(description):
-    assert find_sidecar_disclosures(sidecar(description).encode()) == ()
+    assert find_file_disclosures("a.xmp", sidecar(description).encode()) == ()

@@ -1,0 +1,93 @@
+"""Finds what the files of a batch say about themselves that could keep them from being published."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Self
+
+from facechain.consensus.base.hashing import sha256
+from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.system.errors import FileRejected
+
+from .open_folder_or_archive import open_source
+
+REAL_FACES = "real faces"
+SHEETS = "sheets of real faces"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PrivateContent:
+    """The private things in some files."""
+
+    files: dict[str, list[str]] = field(default_factory=dict)
+    """The names of the files, by what they have: `REAL_FACES`, `SHEETS`, or a phrase of `sensitive_metadata`."""
+    crop_folders: tuple[str, ...] = ()
+    """The folders whose records say that they have real faces from `facechain crop`."""
+    attached_images: dict[bytes, str] = field(default_factory=dict)
+    """The names of the images that are published without being registered, by pixel hash."""
+
+    @classmethod
+    def of(cls, found: Iterable[tuple[str, Iterable[str]]], crop_folders: tuple[str, ...] = ()) -> Self:
+        """Collect pairs of a file's name and what it has."""
+        files: dict[str, list[str]] = {}
+        for name, contents in found:
+            for what in contents:
+                files.setdefault(what, []).append(name)
+        return cls(files=files, crop_folders=crop_folders)
+
+    @classmethod
+    def of_all(cls, parts: Sequence[PrivateContent]) -> Self:
+        """Combine what was found in several groups of files."""
+        found = ((name, [what]) for part in parts for what, names in part.files.items() for name in names)
+        combined = cls.of(found, tuple(folder for part in parts for folder in part.crop_folders))
+        return replace(
+            combined, attached_images=dict(item for part in parts for item in part.attached_images.items())
+        )
+
+    @property
+    def crops(self) -> tuple[str, ...]:
+        """The folders, or else the files, with faces from `facechain crop`."""
+        return self.crop_folders or tuple(self.files.get(REAL_FACES, ()))
+
+
+def private_in(name: str, data: bytes) -> tuple[str, ...]:
+    """Return the private things that a file's metadata has or announces."""
+    if has_only_pixels(data):
+        return ()
+    from facechain.media.marks.facts.sensitive_metadata import find_file_disclosures
+    from facechain.media.marks.origin_label import OriginLabel, read_origin_label
+
+    found = list(find_file_disclosures(name, data))
+    if read_origin_label(data) is OriginLabel.REAL_FACES:
+        found.append(REAL_FACES)
+    if has_sheet_keyword(data):
+        found.append(SHEETS)
+    return tuple(found)
+
+
+def in_attachment(name: str, data: bytes) -> PrivateContent:
+    """Examine a file that is published without being registered."""
+    content = PrivateContent.of([(name, private_in(name, data))])
+    with suppress(ImageRejected):  # what cannot be decoded was never registered
+        return replace(content, attached_images={pixel_hash(decode_image(data)): name})
+    return content
+
+
+def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:
+    """Examine the files at `path` that have one of these hashes. A file that cannot be read is not uploaded either."""
+    found = []
+    with suppress(FileRejected, OSError), open_source(path, keep_broken=True) as source:
+        found.append(PrivateContent(crop_folders=origin_of_source(source, [path]).real_faces))
+        for name in source.names:
+            with suppress(FileRejected):
+                data, shown = source.read(name), source.describe(name)
+                if (digest := sha256(data)) in images:
+                    found.append(PrivateContent.of([(shown, private_in(name, data))]))
+                elif digest in attached:
+                    found.append(in_attachment(shown, data))
+    return PrivateContent.of_all(found)

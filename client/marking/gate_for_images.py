@@ -1,0 +1,107 @@
+"""Passes one marked image through the gate, before it is queued and returned.
+
+Whatever has been queued is delivered without a further check, because a customer may already have the file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import UsageError
+from facechain.client.batch.private_content import REAL_FACES, SHEETS, PrivateContent, private_in
+from facechain.client.submitting.gate.candidate import Candidate
+from facechain.client.submitting.gate.checks import try_gate
+from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
+from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
+
+from .batch_drafts import draft_of_images
+from .recognize_own_images import ASK_SECONDS
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.statement_signing import Author
+    from facechain.media.marks.marker import MarkedImageData
+
+    from .mark_and_queue_image import Markable
+    from .queue import BatchKey
+
+NAME = "the image"
+
+
+async def check_marked(
+    client: NodeApi,
+    outbox: Outbox,
+    author: Author,
+    given: Markable,
+    marked: MarkedImageData,
+    *,
+    kind: BatchKey,
+    disclose: frozenset[str],
+) -> None:
+    """Raise DisclosureRefusedError if the image `given` must not be registered as `marked`.
+
+    Marking works without a node, so a node that does not answer in time holds nothing up.
+    """
+    is_published = kind.publication is Publication.PUBLISHED
+    found = await in_thread(_private_content, given, marked.data if is_published else None)
+    hashes = [marked.pixel_hash]
+    if is_published and isinstance(
+        given, bytes
+    ):  # a watermark changes the hash, but not what the image shows
+        hashes.append(await in_thread(lambda: pixel_hash(decode_image(given))))
+    images = [
+        (
+            Record(
+                pixel_hash=digest, file_hash=file_hash(marked.data), generator_index=0, cluster=NO_CLUSTER
+            ),
+            marked.phash,
+        )
+        for digest in dict.fromkeys(hashes)
+    ]
+    draft, records, _ = draft_of_images(kind, kind.size, None, images, author.key.public)
+    candidate = Candidate(
+        client=client,
+        outboxes=[outbox],
+        draft=replace(draft, network=author.network_id, with_objects=is_published, disclose=disclose),
+        records=records,
+        content=PrivateContent.of([(NAME, found)]),
+        describe=lambda _: NAME,
+        has_new_images=not is_published and marked.watermark is not None and not marked.is_unchanged,
+    )
+    with suppress(TimeoutError):
+        async with asyncio.timeout(ASK_SECONDS):
+            await try_gate(candidate)
+            return
+    await try_gate(replace(candidate, client=None))
+
+
+def _private_content(given: Markable, published: bytes | None) -> set[str]:
+    """Return what the caller's image says about its origin, and what is private in the file to be `published`."""
+    from facechain.media.marks.origin_label import OriginLabel, label_in, read_origin_label
+
+    if isinstance(given, bytes | bytearray | memoryview):
+        data = bytes(given)
+        label, has_sheet = read_origin_label(data), is_sheet(data, lambda: data)
+    else:  # a PIL image keeps the metadata of its file
+        info = getattr(given, "info", {})
+        packet = info.get("xmp") or info.get("XML:com.adobe.xmp") or b""
+        label = label_in([packet.encode() if isinstance(packet, str) else packet])
+        has_sheet = REAL_FACES_KEYWORD in info
+    if label is not None and label.is_anonymized:
+        raise UsageError(
+            "The image is an anonymised photograph, which cannot be marked as AI-generated",
+            advice="register it with `submit`, which keeps it private",
+        )
+    found = set(() if published is None else private_in(NAME, published))
+    if label is OriginLabel.REAL_FACES:
+        found.add(REAL_FACES)
+    if has_sheet:
+        found.add(SHEETS)
+    return found

@@ -1,0 +1,132 @@
+"""Defines `Candidate`, which has everything that the gate's checks may look at."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from facechain.client.base.errors import CheckFailedError
+from facechain.client.batch.private_content import PrivateContent, search_files
+from facechain.client.submitting.outbox.archive import with_archived
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.file_list import FileList
+
+if TYPE_CHECKING:
+    from facechain.client.base.listing_responses import ImageStatus
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.outbox.store import Draft, OutboxBatch
+    from facechain.client.submitting.request import SubmitRequest
+    from facechain.consensus.image_records import Records
+
+
+@dataclass(kw_only=True)
+class Candidate:
+    """A batch that is about to be signed, or whose files are about to be uploaded for the first time."""
+
+    client: NodeApi | None
+    """None in a dry run without a node."""
+    outboxes: Sequence[Outbox]
+    draft: Draft
+    """Its `with_objects` and `disclose` are those of the present attempt. Its `path` leads to the folder's records."""
+    records: Records
+    content: PrivateContent
+    describe: Callable[[int], str]
+    """Returns the name of the image at a position in `records`."""
+    has_new_images: bool = False
+    _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
+
+    @classmethod
+    def of_folder(
+        cls, client: NodeApi | None, outbox: Outbox, folder: BatchFolder, draft: Draft, request: SubmitRequest
+    ) -> Candidate:
+        """Describe a batch that was just read. The request's data directory counts too, if `outbox` is elsewhere."""
+        own = outbox if request.data_dir is None else Outbox.of(request.data_dir)
+        return cls(
+            client=client,
+            outboxes=[outbox] if own.root == outbox.root else [outbox, own],
+            draft=draft,
+            records=folder.records,
+            content=folder.content,
+            describe=lambda at: folder.describe(folder.names[at]),
+            has_new_images=request.has_new_images,
+        )
+
+    @classmethod
+    def of_saved(cls, client: NodeApi, outbox: Outbox, batch: OutboxBatch, draft: Draft) -> Candidate:
+        """Describe a batch in the outbox. This reads its files again, as far as they are still there."""
+        records, listed = batch.records(), batch.file_list()
+        attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
+        search = partial(search_files, images=set(records.file_hashes()), attached=attached)
+        return cls(
+            client=client,
+            outboxes=[outbox],
+            draft=draft,
+            records=records,
+            content=PrivateContent() if draft.folder is None else search(Path(draft.path)),
+            describe=lambda at: f"image {at + 1} of {draft.source}",
+        )
+
+    @property
+    def publishes_files(self) -> bool:
+        return self.draft.publication is Publication.PUBLISHED and self.draft.with_objects
+
+    @cached_property
+    def pixel_hashes(self) -> list[bytes]:
+        """Those of the registered images, in their order, followed by those of the attached images to be uploaded."""
+        return [*self.records.pixel_hashes(), *(self.content.attached_images if self.publishes_files else ())]
+
+    def name_of(self, at: int) -> str:
+        """Return the name of the image at a position in `pixel_hashes`."""
+        return (
+            self.describe(at)
+            if at < len(self.records)
+            else self.content.attached_images[self.pixel_hashes[at]]
+        )
+
+    @cached_property
+    def earlier(self) -> list[tuple[OutboxBatch, Draft]]:
+        """Every readable batch of this data directory, including archived ones and those of marking clients."""
+        found = []
+        for batch in self._saved_batches():
+            with suppress(CheckFailedError, OSError):
+                found.append((batch, batch.draft()))
+        return found
+
+    def _saved_batches(self) -> Iterator[OutboxBatch]:
+        for outbox in self.outboxes:
+            yield from with_archived(outbox)
+            for groups in outbox.root.glob("*/*/groups"):
+                yield from Outbox(groups.parent).batches()
+
+    def is_covered_by(self, batch: OutboxBatch, draft: Draft) -> bool:
+        """Return whether an earlier batch has made its images as public as this one would, on the same network."""
+        if not batch.is_signed or not self.is_on_network_of(draft):
+            return False
+        if draft.publication.openness < self.draft.publication.openness:
+            return False
+        return not (self.publishes_files and is_kept_back(batch))
+
+    def is_on_network_of(self, draft: Draft) -> bool:
+        return self.draft.network in {None, draft.network}
+
+    async def statuses(self, client: NodeApi) -> Sequence[ImageStatus]:
+        """Return what the node knows about each of `pixel_hashes`. It is asked only once."""
+        if self._statuses is None:
+            self._statuses = await client.find(self.pixel_hashes)
+        return self._statuses
+
+
+def is_kept_back(batch: OutboxBatch) -> bool:
+    """Return whether a batch's last submission chose not to upload its files."""
+    receipt = batch.receipt()
+    upload = UploadResult.from_json(receipt["objects"]) if receipt else UploadResult()
+    if upload.is_begun:
+        return upload.files_state is UploadState.KEPT_BACK
+    return not batch.draft().with_objects

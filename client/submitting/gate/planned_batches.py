@@ -1,0 +1,42 @@
+"""Makes the gate's checks that need no images, so that a producer is refused before it generates any."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from facechain.client.base.errors import ClientError
+from facechain.media.disclosure import Disclosure
+
+from .checks import crops_refusal
+from .guessable_seeds import PUBLIC, TYPED, is_seed_public, seed_refusal
+from .refusal import DisclosureRefusedError, Refusal
+
+if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.outbox.store import Outbox
+
+
+async def check_planned(
+    client: NodeApi | None,
+    *,
+    outbox: Outbox,
+    crops: Sequence[str],
+    seed_commitment: bytes | None,
+    is_seed_random: bool,
+    disclose: Collection[str],
+) -> None:
+    """Raise DisclosureRefusedError if the gate is certain to refuse a planned batch.
+
+    `crops` names its sources from `facechain crop`. `seed_commitment` is given for a private batch with a typed seed.
+    """
+    refusals: dict[Disclosure, Refusal] = {}
+    if crops and Disclosure.CROPS not in disclose:
+        refusals[Disclosure.CROPS] = crops_refusal(crops)
+    if seed_commitment is not None and Disclosure.SEED not in disclose:
+        with suppress(ClientError):  # the gate asks again
+            if not is_seed_random or await is_seed_public(client, [outbox], seed_commitment):
+                refusals[Disclosure.SEED] = seed_refusal("this batch", PUBLIC if is_seed_random else TYPED)
+    if refusals:
+        raise DisclosureRefusedError(list(refusals.values()), refusals, disclose)

@@ -1,0 +1,161 @@
+"""The gate's check that images which were submitted as unpublished, private or encrypted become no more public.
+
+The images may come from any path, so their pixel hashes are compared: with every batch in the data directory, and with
+the node's registrations by the signing key and its predecessors. This guards against the author's own mistakes, so the
+node's answers are not verified.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.submitting.batch_parts import registered_records
+from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.outbox.store import BatchBusyError
+from facechain.client.submitting.publication import publication_of
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.media.disclosure import Disclosure
+from facechain.media.files.image_finder import join_names
+
+from .refusal import Refusal
+
+if TYPE_CHECKING:
+    from facechain.client.base.listing_responses import ImageStatus
+    from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.outbox.store import Draft, Outbox
+    from facechain.consensus.image_records import Records
+
+    from .candidate import Candidate
+
+_OPTIONS: Final = {"encrypted": "--encrypt", "private": "--private", "unpublished": "--unpublished"}
+"""The option for each way of withholding an image."""
+_LEVELS: Final = {FileState.PRIVATE: Publication.PRIVATE, FileState.UNPUBLISHED: Publication.UNPUBLISHED}
+
+
+async def check_withheld(batch: Candidate) -> Refusal | None:
+    if batch.draft.publication is Publication.PRIVATE or batch.has_new_images:
+        return None
+    withheld, public = await in_thread(_in_outbox, batch)
+    if batch.client is not None:
+        try:
+            await _NodeSearch(batch.client, batch, withheld, public).run()
+        except ClientError:
+            if withheld.keys() <= public:
+                raise
+    if not (found := withheld.keys() - public):
+        return None
+    names = [batch.name_of(at) for at, digest in enumerate(batch.pixel_hashes) if digest in found]
+    was = min(withheld[digest] for digest in found)  # the strictest is also the first in the alphabet
+    reason = f"these images were submitted as {was}, and would become more public: {join_names(names)}"
+    if batch.draft.file_list is not None or batch.draft.published_model is not None:
+        return Refusal(reason=reason, safer_step="leave those images out")
+    return Refusal(reason=reason, safer_option=_OPTIONS[was])
+
+
+def _in_outbox(batch: Candidate) -> tuple[dict[bytes, str], set[bytes]]:
+    """Return how this data directory has withheld the batch's images, and which of them it has published since."""
+    withheld, public = dict[bytes, str](), set[bytes]()
+    level = batch.draft.publication.openness
+    stricter = [(saved, draft) for saved, draft in batch.earlier if draft.publication.openness < level]
+    pixels = frozenset(batch.pixel_hashes if stricter else ())
+    for saved, draft in stricter:
+        with suppress(CheckFailedError, OSError):
+            was = "encrypted" if draft.is_encrypted else draft.publication.value
+            for digest in pixels.intersection(saved.records().pixel_hashes()):
+                withheld[digest] = min(was, withheld.get(digest, was))
+    for saved, draft in batch.earlier if withheld else ():
+        with suppress(CheckFailedError, OSError):
+            if batch.is_covered_by(saved, draft) and saved.batch_id() is not None:
+                public.update(pixels.intersection(saved.records().pixel_hashes()))
+    return withheld, public
+
+
+@dataclass(slots=True)
+class _NodeSearch:
+    """Adds to `withheld` and `public` what a node knows.
+
+    One bulk request settles nearly all images. For those with several registrations, each registering statement is
+    downloaded once.
+    """
+
+    client: NodeApi
+    batch: Candidate
+    withheld: dict[bytes, str]
+    public: set[bytes]
+    _keys: set[bytes] = field(default_factory=set)
+    _claims_seen: defaultdict[bytes, int] = field(default_factory=lambda: defaultdict(int))
+    _parts_seen: set[bytes] = field(default_factory=set)
+
+    async def run(self) -> None:
+        registered = [image for image in await self.batch.statuses(self.client) if image.claims]
+        if registered and (author := self.batch.draft.author):
+            self._keys = {author, *await predecessors(self.client, author)}
+        for image in registered:
+            if image.hash in self.public or self._is_settled(image):
+                continue
+            if self._claims_seen[image.hash] < image.claims:
+                await self._read_claims(image.hash)
+
+    def _is_settled(self, image: ImageStatus) -> bool:
+        """Judge an image by its oldest registration, if that is enough."""
+        if image.file_state is FileState.PUBLISHED:
+            return image.hash not in self.withheld
+        level = None if image.file_state is None else _LEVELS.get(image.file_state)
+        if level is None:
+            return image.claims == 1 and image.file_state is None  # the node has pruned it
+        if level.openness >= self.batch.draft.publication.openness:
+            self.public.add(image.hash)
+            return True
+        if image.file_author in self._keys:
+            self.withheld.setdefault(image.hash, level.value)
+        return image.claims == 1
+
+    async def _read_claims(self, pixel_hash: bytes) -> None:
+        for claim in await self.client.registrations(pixel_hash):
+            if claim.batch is None or claim.batch in self._parts_seen:
+                continue
+            self._parts_seen.add(claim.batch)
+            header = (await self.client.statement(claim.batch)).content.get("batch") or {}
+            level = await publication_of(self.client, header)
+            records = await registered_records(self.client, claim.batch)
+            for digest in records.pixel_hashes():
+                self._claims_seen[digest] += 1
+            if level.openness >= self.batch.draft.publication.openness:
+                self.public.update(await self._shown(records))
+            elif claim.author in self._keys:
+                own = set(self.batch.pixel_hashes).intersection(records.pixel_hashes())
+                self.withheld.update(dict.fromkeys(own - self.withheld.keys(), level.value))
+
+    async def _shown(self, records: Records) -> list[bytes]:
+        """Return the images of a public statement, without those whose files this batch would be the first to upload."""
+        missing = frozenset[bytes]()
+        if self.batch.publishes_files:
+            missing = await self.client.missing_objects(list(records.file_hashes()))
+        return [record.pixel_hash for record in records if record.file_hash not in missing]
+
+
+def replace_more_public_drafts(outbox: Outbox, draft: Draft, records: Records) -> None:
+    """Drop the unsigned drafts that would publish more of the same images than `draft`.
+
+    A draft that only overlaps is kept. It loses its permission to disclose withheld images, since that was given earlier.
+    """
+    if draft.publication is Publication.PUBLISHED:
+        return
+    pixels = set(records.pixel_hashes())
+    for saved in outbox.batches():
+        with suppress(CheckFailedError, OSError, BatchBusyError):  # the gate still refuses such a draft
+            if (
+                saved.is_signed
+                or (earlier := saved.draft()).publication.openness <= draft.publication.openness
+            ):
+                continue
+            theirs = set(saved.records().pixel_hashes())
+            if theirs == pixels:
+                saved.drop()
+            elif Disclosure.WITHHELD in earlier.disclose and not theirs.isdisjoint(pixels):
+                saved.keep_draft(replace(earlier, disclose=earlier.disclose - {Disclosure.WITHHELD}))

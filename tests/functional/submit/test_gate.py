@@ -1,0 +1,253 @@
+"""Nothing private becomes public by any route unless its kind is disclosed, and honest images pass."""
+
+import json
+import re
+import shlex
+import shutil
+import urllib.error
+import urllib.request
+from contextlib import redirect_stderr
+from functools import partial
+from io import StringIO
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.cli.operate.upload_registration import register
+from facechain.client import DisclosureRefusedError, MarkingClient, NodeClient
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.outbox.store import Outbox
+from facechain.media.marks.origin_label import OriginLabel
+from facechain.node.api.auth.named_tokens import Scope, Tokens
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from support.api_thread import ApiThread
+from support.chain import SUBMITTER, make_genesis
+from support.commands import output
+from support.folder_trees import image, write_tree
+from support.marking import signer_files
+from support.private_metadata import WITH_CREDIT, WITH_POSITION, WITH_PROMPT
+
+SIGNED = ("--key", "sam", "--wait", "1")
+SUBMIT = ("submit", "--batch", "ours", *SIGNED)
+PRODUCE = ("produce", "--count", "1", "--generator", "portraits", "--out", "batch", *SIGNED)
+FILE = Path("ours/1.png")
+
+
+@pytest.fixture
+def lab(data_dir, tmp_path, monkeypatch):
+    """A node that holds images, and registers uploads for the token `lab.uploader`."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    tokens, registrar = Tokens(data_dir / "tokens"), partial(register, data_dir=DataDir(root=data_dir))
+    with ApiThread(make_genesis(), objects=tmp_path / "objects", tokens=tokens, register=registrar) as node:
+        node.node.blocks_after_submit = 1
+        node.uploader = tokens.add("program", Scope.SUBMIT, SUBMITTER)
+        monkeypatch.setenv("FACECHAIN_API", node.url)
+        monkeypatch.setenv("FACECHAIN_API_TOKEN", node.token)
+        write_document(data_dir / "genesis.json", GenesisDocument.of(node.genesis))
+        yield node
+
+
+def command(*arguments):
+    with redirect_stderr(StringIO()) as err:
+        return run(list(arguments)), err.getvalue()
+
+
+def must(*arguments):
+    code, err = command(*arguments)
+    assert code == 0, err
+
+
+def advised(err):
+    return [shlex.split(line) for line in re.findall(r"`facechain (.*?)`", err.partition("next:")[2])]
+
+
+def withheld():
+    must("submit", "--batch", str(write_tree("earlier", {"x.png": image(1, side=64)})), "--encrypt", *SIGNED)
+    return image(1, side=64)
+
+
+KINDS = {
+    "crops": lambda: OriginLabel.REAL_FACES.written_into(image(1, side=64)),
+    "withheld": withheld,
+    "prompts": lambda: WITH_PROMPT,
+    "metadata": lambda: WITH_POSITION,
+    "honest": lambda: WITH_CREDIT,
+}
+
+
+def by_command(*arguments):
+    """Return a route that is given every option that once counted as a yes, and then the printed override."""
+
+    def route(lab, disclose):
+        shutil.make_archive("all", "zip", "ours")
+        code, err = command(*arguments, "--yes", "--json")
+        if code == 5 and disclose:
+            assert advised(err)[-1][-2:] == ["--disclose", *disclose]
+            code, err = command(*advised(err)[-1])
+        assert code in {0, 5}, err
+        return code == 0
+
+    return route
+
+
+def by_python(call):
+    def route(lab, disclose):
+        try:
+            call(disclose)
+        except DisclosureRefusedError:
+            return False
+        return True
+
+    return route
+
+
+def submit_list(disclose):
+    with NodeClient(data_dir=Path("elsewhere")) as node:  # so only the node knows what was withheld
+        node.submit([FILE.read_bytes()], key=SUBMITTER, disclose=disclose, yes=True)
+
+
+def mark(disclose):
+    with MarkingClient(key=SUBMITTER, **signer_files(Path())) as client:
+        client.mark(FILE.read_bytes(), "ours", publish=True, watermark=False, disclose=disclose)
+
+
+def by_http(lab, disclose):
+    headers = {"Authorization": f"Bearer {lab.uploader}", "Content-Type": "image/png"}
+    url = f"{lab.url}/v1/images?yes=true&disclose={','.join(disclose)}"
+    try:
+        answer = urllib.request.urlopen(urllib.request.Request(url, FILE.read_bytes(), headers))
+    except urllib.error.HTTPError as error:
+        answer = error
+    with answer:
+        assert answer.status in {202, 422}
+        return answer.status == 202
+
+
+def by_attaching(lab, disclose):
+    write_tree("ours", {"face.png": image(2)})
+    return by_command(*SUBMIT, "--publish-folder", "--attach", "1.png")(lab, disclose)
+
+
+def by_old_draft(lab, disclose):
+    """Leave a draft unsigned, without the field for what was disclosed, and resume it."""
+    if not disclose:
+        command(*SUBMIT, "--disclose", "crops,withheld,prompts,metadata", "--api", lab.silent)
+        (file,) = (
+            batch.path / "batch.json"
+            for batch in Outbox(Path("data/outbox")).batches()
+            if not batch.is_signed
+        )
+        file.write_text(
+            json.dumps({k: v for k, v in json.loads(file.read_text()).items() if k != "disclose"})
+        )
+    return by_command("submit", "--resume")(lab, disclose)
+
+
+ROUTES = {
+    "folder": by_command(*SUBMIT),
+    "zip": by_command("submit", "--batch", "all.zip", *SIGNED),
+    "published folder": by_command(*SUBMIT, "--publish-folder"),
+    "attachment": by_attaching,
+    "dry run": by_command(*SUBMIT, "--dry-run"),
+    "resume": by_old_draft,
+    "python": by_python(submit_list),
+    "marking": by_python(mark),
+    "http": by_http,
+    "produce": by_command("produce", "--images", "ours", "--model", "ours", "--out", "batch", *SIGNED),
+}
+KEEPS_ONLY_PIXELS = {("prompts", "produce"), ("metadata", "produce")}
+
+
+@pytest.mark.parametrize("route", ROUTES)
+@pytest.mark.parametrize("kind", KINDS)
+def test_each_kind_needs_its_own_disclosure_on_each_route(kind, route, lab, silent):
+    lab.silent = silent
+    write_tree("ours", {"1.png": (data := KINDS[kind]())})
+    if kind == "honest" or (kind, route) in KEEPS_ONLY_PIXELS:
+        assert ROUTES[route](lab, [])
+        return
+    height = len(lab.node.chain.tree.active)
+    assert not ROUTES[route](lab, [])
+    assert len(lab.node.chain.tree.active) == height
+    assert not lab.waiting()
+    assert ROUTES[route](lab, [kind])
+    assert FILE.read_bytes() == data
+
+
+def test_another_kind_discloses_nothing_and_the_first_advice_publishes_no_file(lab, capsys):
+    write_tree("ours", {"1.png": WITH_POSITION})
+    code, err = command(*SUBMIT, "--disclose", "prompts")
+    assert code == 5
+    assert "positions (ours/1.png)" in " ".join(err.split())
+    assert output(capsys, *advised(err)[0])["publication"] == "unpublished"
+
+
+@pytest.mark.parametrize("options", [(), ("--upload-only",)])
+def test_a_first_upload_is_checked_and_a_repeated_submission_is_not(lab, options):
+    write_tree("ours", {"1.png": WITH_PROMPT})
+    must(*SUBMIT, "--no-objects")
+    assert command(*SUBMIT, *options, "--yes")[0] == 5
+    must(*SUBMIT, *options, "--yes", "--disclose", "prompts")
+    must(*SUBMIT, *options)
+
+
+@pytest.mark.parametrize("private, code, waiting", [((1, 2), 0, 0), ((2, 3), 5, 1)], ids=["same", "overlap"])
+def test_a_stricter_submission_replaces_or_blocks_a_waiting_draft(lab, silent, private, code, waiting):
+    for name, numbers in {"ours": (1, 2), "honest": (7,), "private": private}.items():
+        write_tree(name, {f"{number}.png": image(number) for number in numbers})
+    for name in ("ours", "honest"):
+        assert command("submit", "--batch", name, *SIGNED, "--api", silent)[0] == 4
+    must("submit", "--batch", "private", "--private", *SIGNED)
+    assert command("submit", "--resume")[0] == code
+    assert sum(not batch.is_signed for batch in Outbox(Path("data/outbox")).batches()) == waiting
+    with NodeClient() as node:
+        assert node.look_up(image(7))
+
+
+def test_a_waiting_draft_keeps_what_was_disclosed(lab, silent):
+    write_tree("ours", {"1.png": WITH_PROMPT})
+    assert command(*SUBMIT, "--disclose", "prompts", "--api", silent)[0] == 4
+    must("submit", "--resume")
+
+
+@pytest.mark.parametrize("option", ["--private", "--encrypt"])
+def test_a_typed_seed_is_refused_before_anything_is_generated(lab, option):
+    assert command(*PRODUCE, option, "--seed", "correct horse battery staple")[0] == 5
+    assert not Path("batch").exists()
+
+
+@pytest.mark.parametrize("maker", [("produce", "--no-submit"), ("generate",)])
+@pytest.mark.parametrize("seed, code", [(("--seed", "2026"), 5), ((), 0)])
+def test_a_folder_remembers_whether_its_seed_was_typed(lab, maker, seed, code):
+    must(*maker, "--generator", "portraits", "--count", "1", "--out", "ours", *seed)
+    assert command(*SUBMIT, "--private")[0] == code
+    must(*SUBMIT, "--private", "--disclose", "seed")
+
+
+def test_a_public_seed_is_refused_for_a_private_batch(lab, capsys, data_dir):
+    seed = output(capsys, *PRODUCE)["seed"]
+    shutil.rmtree(data_dir / "outbox")
+    code, err = command(*PRODUCE, "--out", "more", "--first", "1", "--seed", seed, "--private")
+    assert code == 5
+    assert "already public" in " ".join(err.split())
+
+
+@pytest.mark.parametrize(
+    "is_own, options, sent", [(False, (), 0), (False, ("--disclose", "previews"), 1), (True, (), 1)]
+)
+def test_comparison_copies_go_only_to_the_own_node(
+    lab, capsys, data_dir, monkeypatch, *, is_own, options, sent
+):
+    if is_own:
+        DataDir(root=data_dir).config_file.write_text(f'public_url = "{lab.url}"')
+    write_tree("ours", {"1.png": image(1, side=64)})
+    copies, put = [], NodeApi.put_references
+    monkeypatch.setattr(
+        NodeApi, "put_references", lambda api, key, some: copies.extend(some) or put(api, key, some)
+    )
+    receipt = output(capsys, *SUBMIT, "--unpublished", *options)
+    assert len(copies) == sent
+    assert any("no comparison copies" in warning for warning in receipt["warnings"]) == (not sent)

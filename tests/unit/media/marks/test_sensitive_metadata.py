@@ -1,0 +1,70 @@
+"""Private metadata is found in each of its places, and what is meant to be public is not reported."""
+
+import pytest
+from PIL import Image, ImageOps
+
+from facechain.media.marks.facts.sensitive_metadata import (
+    CAMERAS,
+    CONTACTS,
+    POSITIONS,
+    PREVIEWS,
+    PROMPTS,
+    find_disclosures,
+)
+from facechain.media.marks.xmp_writer import put_packet
+from facechain.media.reencoding.edit_helpers import encoded
+from support.private_metadata import WITH_CREDIT, with_metadata
+
+SCENE = Image.merge("RGB", [Image.linear_gradient("L").rotate(angle) for angle in (0, 90, 180)]).resize(
+    (400, 300)
+)
+
+
+def with_xmp(markup):
+    return put_packet(
+        with_metadata(), f"<rdf:RDF><rdf:Description>{markup}</rdf:Description></rdf:RDF>".encode()
+    )
+
+
+def with_preview(preview):
+    return encoded(SCENE, "JPEG") + encoded(preview, "JPEG")
+
+
+def with_other_face():
+    source = SCENE.copy()
+    source.paste("white", (150, 100, 210, 170))
+    return with_preview(source.resize((160, 120)))
+
+
+@pytest.mark.parametrize(
+    "what, data",
+    [
+        (CAMERAS, with_metadata({0x8769: {0xA430: "Ann Lee"}})),
+        (CAMERAS, with_metadata({0x8769: {0xA431: "0412"}})),
+        (CAMERAS, with_xmp("<aux:SerialNumber>0412</aux:SerialNumber>")),
+        (CONTACTS, with_xmp('<a:CreatorContactInfo a:CiEmailWork="ann@example.org"/>')),
+        (POSITIONS, with_xmp("<a:Location>4 Mill Lane</a:Location>")),
+        (POSITIONS, with_metadata(**{"exif:GPSLatitude": "52/1"})),
+        (PROMPTS, with_metadata(Description="a cat --v 6 Job ID: 0a1b2c3d-0000-4000-8000-000000000000")),
+        (PREVIEWS, with_other_face()),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_private_metadata_is_found(what, data):
+    assert find_disclosures(data) == (what,)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        WITH_CREDIT,
+        with_metadata({0x8769: {0xA431: "0000"}}, prompt="", postprocessing="Postprocess upscale by: 2"),
+        with_xmp('<a:CreatorContactInfo a:CiUrlWork="https://example.org" a:CiEmailWork=""/>'),
+        with_preview(SCENE.resize((160, 120))),
+        with_preview(SCENE.resize((160, 120)).rotate(90, expand=True)),
+        with_preview(ImageOps.pad(SCENE, (160, 160))),
+    ],
+    ids=["credit", "empty fields", "web site", "thumbnail", "turned thumbnail", "thumbnail with bars"],
+)
+def test_harmless_metadata_is_not_reported(data):
+    assert find_disclosures(data) == ()
