@@ -213,6 +213,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     from .node_status_and_stop import operator_list
 
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
+        await client.check_version()
         others = [await operator_list(client, name) for name in ("peers", "bans")]
         others += [await client.get("/v1/proposals"), await client.get("/v1/checkpoints")]
         return [dict((await client.status()).content), *others]

@@ -128,7 +128,7 @@ def _stage_summary(stage: Stage) -> str:
         if ("identities", "0") in stage.details:
             hidden.add("identities")  # 0 means that the people were not counted
     if has_covered_faces(stage.details):
-        hidden.add("content")  # it says "replaced", only so that earlier releases see a photograph
+        hidden.add("content")  # it says "replaced" even for faces that were only covered
     details = [
         f"{key.replace('_', ' ')} {value}"
         for key, value in stage.details

@@ -260,6 +260,7 @@ class NodeApi(NodeSession):
 
         Only file hashes are searched, whereas the `registrations` method also searches pixel hashes.
         """
+        await self._blame_version()
         return tuple(map(Registration.of, await self._claims(file_hash, {"file_only": "true"})))
 
     async def _claims(self, digest: bytes, query: dict[str, str] | None = None) -> list[Fields]:
@@ -344,6 +345,7 @@ class NodeApi(NodeSession):
 
     async def find(self, digests: Sequence[bytes]) -> tuple[ImageStatus, ...]:
         """Look up many pixel hashes or file hashes at once, and return the registration status of each."""
+        await self._blame_version()
         found: list[ImageStatus] = []
         for start in range(0, max(len(digests), 1), LOOK_UPS_PER_REQUEST):
             content = {"hashes": [digest.hex() for digest in digests[start : start + LOOK_UPS_PER_REQUEST]]}

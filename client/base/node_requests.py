@@ -230,7 +230,7 @@ class NodeSession:
         return version
 
     async def _blame_version(self) -> None:
-        """Raise NodeTooOld if that explains why the node lacks a route."""
+        """Raise NodeTooOld if the node is too old, and may therefore lack a route or ignore a parameter."""
         try:
             await self.check_version()
         except NodeTooOld:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
-from .errors import NotFoundError, RefusedError
 from .responses import Fields, NoProgressError
 
 if TYPE_CHECKING:
@@ -17,12 +16,7 @@ async def signed_pages(client: NodeApi, key: bytes, since: int) -> AsyncIterator
     position = since, 0
     while True:
         query = {"since": str(position[0]), "index": str(position[1])}
-        try:
-            page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
-        except NotFoundError as error:
-            raise RefusedError(
-                "this node cannot list a key's statements", advice="upgrade the node"
-            ) from error
+        page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
         yield page
         if page.is_null("next"):
             return

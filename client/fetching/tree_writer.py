@@ -75,7 +75,7 @@ class TreeWriter:
         return state is None or (state.st_size < file.size_bytes and self.may_repair(file.path))
 
     @cached_property
-    def _mark_of_release_0_9_ns(self) -> int:
+    def _time_mark_ns(self) -> int:
         """The modification time that marks the files which `fetch` wrote, in a folder without a record of them.
 
         The time is an odd second that depends on the root's inode. Unzipped files lack it because zip stores
@@ -179,7 +179,7 @@ class TreeWriter:
         state = self._state(path)
         if state is None or not stat.S_ISREG(state.st_mode):
             return False
-        return self._written.is_written(path, state) or state.st_mtime_ns == self._mark_of_release_0_9_ns
+        return self._written.is_written(path, state) or state.st_mtime_ns == self._time_mark_ns
 
     def _is_file(self, path: str) -> bool:
         return (state := self._state(path)) is not None and stat.S_ISREG(state.st_mode)

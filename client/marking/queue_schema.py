@@ -44,7 +44,7 @@ CREATE INDEX IF NOT EXISTS results_by_time ON results (time_ms);
 """
 """SQL that creates the tables which a stored queue may lack.
 
-That release ignores these tables, so the database's version number did not have to change.
+They are created when missing, so they don't change the database's version number.
 """
 
 

@@ -281,7 +281,7 @@ class BatchAudit:
         is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or self.batch.result is Result.UNVOUCHED
         for kind, count in counts.items():
             what = (
-                counted(count, "image").replace("image", "file")
+                counted(count, "file")
                 if kind is ImageProblem.FOREIGN or self.attachments is not None
                 else counted(count, "image")
             )

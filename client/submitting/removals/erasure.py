@@ -116,7 +116,6 @@ async def erase(
             raise
         guard.on_warning(PIXELS_BARRED)
         return ErasureReceipt(statements=(), files=0, warnings=(NODE_NOT_ASKED,), waiting=len(withheld))
-    await client.check_version()
     check_final_blocks(status, is_removal=True)  # the lost blocks may have the target
     is_admin = await is_administrator(client, key)
     if others := [item for item in waiting if item.author != key]:

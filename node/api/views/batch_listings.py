@@ -16,7 +16,6 @@ from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from facechain.consensus.payloads import ImageBatch, Stage
-from facechain.consensus.state import StageEntry
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
@@ -55,14 +54,6 @@ class StageFilter:
     before: int | None
     """List only entries in blocks below this height. With None, the list starts at the tip."""
     limit: int
-
-    def admits(self, entry: StageEntry) -> bool:
-        """Return whether an image batch or production step has the wanted type, author and block height."""
-        return (
-            self.step in {None, _STEP_OF[entry.stage_type]}
-            and self.author in {None, entry.author}
-            and (self.before is None or entry.height < self.before)
-        )
 
 
 def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
