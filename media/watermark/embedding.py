@@ -150,7 +150,7 @@ def embed_unchecked(
 
 def without_watermark(pixels: Pixels, code: Replaced) -> Pixels:
     """Return the image with the watermarks in `code` cancelled, to make room for a new one. Other watermarks stay."""
-    codes = (code,) if isinstance(code, bytes) else code or ()
+    codes = _codes(code)
     upright = read_unmoved(grey_of(pixels)) if codes else None
     sides: tuple[int, ...] = COPY_SIDES
     for _ in range(CANCELLATIONS_MAX * len(codes)):
@@ -161,6 +161,10 @@ def without_watermark(pixels: Pixels, code: Replaced) -> Pixels:
         if upright is not None and upright.code in codes:  # it fills the image, which is therefore no collage
             sides = COPY_SIDES[:1]
     return pixels
+
+
+def _codes(replaced: Replaced) -> Collection[bytes]:
+    return (replaced,) if isinstance(replaced, bytes) else replaced or ()
 
 
 def check_readable(grey: Image.Image, code: bytes, beside: Sequence[DecodedWatermark] = ()) -> None:
@@ -196,7 +200,8 @@ def _marked(
     pixels = without_watermark(pixels, replaces)
     light = working_copy(grey_of(pixels))
     detail = faint_detail(light)
-    _check_unmarked(light, detail, [item.code for item in beside])
+    # A trace of a replaced watermark may still be readable, until the new one drowns it.
+    _check_unmarked(light, detail, [*(item.code for item in beside), *_codes(replaces)])
     tile = _free_tile(pixels, beside)
     carriers = _closest_carriers(fold(detail, tile), code)
     waves = unfold(carriers * WAVE_GAINS, tile, light.shape)

@@ -6,8 +6,9 @@ from PIL import Image, ImageDraw
 
 from facechain.media.errors import AlreadyWatermarkedError, MarkError
 from facechain.media.watermark import read
-from facechain.media.watermark.embedding import embed, without_watermark
+from facechain.media.watermark.embedding import embed, embed_unchecked, without_watermark
 from facechain.media.watermark.embedding_v1 import embed_v1
+from facechain.media.watermark.reading import read_unmoved
 from support.portrait import make_portrait, picture_of, pixels_of, saved_as_jpeg
 
 CODE = bytes.fromhex("fedcba9876543210")
@@ -74,3 +75,24 @@ def test_a_new_watermark_replaces_the_named_one_in_an_enlarged_crop_and_no_other
     cleared = without_watermark(pixels_of(marked.crop((40, 60, 460, 480)).resize((640, 640))), CODE)
     assert read(cleared) is None
     assert read(saved_as_jpeg(picture_of(embed(cleared, new)).crop((90, 20, 560, 490)), 75)).code == new
+
+
+def _texture(seed, size):
+    random = np.random.default_rng(seed)
+    layers = (
+        share
+        * np.asarray(
+            Image.fromarray(random.integers(256, size=(cells, cells, 3), dtype=np.uint8)).resize(size)
+        )
+        for cells, share in {4: 0.55, 12: 0.3, 48: 0.15}.items()
+    )
+    return Image.fromarray(sum(layers).astype(np.uint8))
+
+
+@pytest.mark.slow
+def test_trace_of_a_replaced_watermark_does_not_stop_an_edit():
+    old = bytes([1]) * 8
+    edit = embed_unchecked(_texture(11, (640, 448)), old)
+    edit.paste(_texture(12, (260, 200)), (330, 60))
+    assert read_unmoved(picture_of(without_watermark(pixels_of(edit), old)).convert("L")).code == old
+    assert read(saved_as_jpeg(embed_unchecked(edit, CODE, replaces=old), 75)).code == CODE
