@@ -22,6 +22,8 @@ from .fetch_nodes import FetchNodes, is_gone
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
+    from .readers_changes import ReadersChanges
+
 _ASK_AUTHOR: Final = (
     "use --api to fetch again from the author's node; if you are already using that node, ask the author to run "
     "`facechain doctor`, which explains how to repair the node"
@@ -40,12 +42,15 @@ class AuthorsLabels:
     """Whether no node sent the labels, although they were neither withdrawn nor erased."""
 
 
-async def gather_labels(nodes: FetchNodes | None, batch: RegisteredBatch, folder: Path) -> AuthorsLabels:
+async def gather_labels(
+    nodes: FetchNodes | None, batch: RegisteredBatch, folder: Path, changes: ReadersChanges
+) -> AuthorsLabels:
     """Check the batch's published labels against the chain, and save their file in `folder` for later audits."""
     recorded, path = ChainLabels(batch).published, folder / PUBLISHED_LABELS_FILE
     if recorded is None:
         return AuthorsLabels()
     data = await in_thread(_earlier_file, path, recorded)
+    is_intact = data is not None
     if data is None:
         if nodes is None:
             return AuthorsLabels(
@@ -65,6 +70,8 @@ async def gather_labels(nodes: FetchNodes | None, batch: RegisteredBatch, folder
         labels = await in_thread(PublishedLabels.parse, data, recorded)
     except FileRejected as error:
         return AuthorsLabels(warning=f"the published labels were skipped: {error.message}")
+    if not is_intact:
+        await in_thread(changes.save, PUBLISHED_LABELS_FILE, data)
     await in_thread(write_file, path, data)
     if any(part.erased for part in batch.parts):
         warning = (

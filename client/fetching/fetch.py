@@ -73,6 +73,7 @@ from .fetch_nodes import FetchNodes
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
+from .readers_changes import ReadersChanges, loses_labels
 from .results import WRONG_FILE, FetchedBatch
 from .written_files import WrittenFiles
 
@@ -255,6 +256,8 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, nodes: FetchNo
             steps.append(
                 f"the proof file in {folder} now records this result; delete the images in that folder"
             )
+        if not is_tree and (changes := ReadersChanges(folder).folder / IMAGES).is_dir():
+            steps.append(f"delete your changed versions in {changes}")
     reasons = "; ".join(reason.text for reason in batch.reasons)
     if newer := await newer_version(None if nodes is None else nodes.client, batch.parts[0].id):
         steps.append(f"the node reports a newer version: {newer.link}")
@@ -352,11 +355,12 @@ async def _fill(
     images = await in_thread(lambda: list(batch.images()))
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     wanted = [image for image in images if image.stem not in gone]
+    changes = ReadersChanges(folder)
     with _naming_bad_files():
         files = await in_thread(
-            ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
+            ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted)), changes
         )
-        authors = await gather_labels(nodes, batch, folder)
+        authors = await gather_labels(nodes, batch, folder, changes)
         if count is not None:
             first = _whole_people(batch, wanted, count)
             chosen = _with_same_people(wanted, first, authors.labels)
@@ -366,7 +370,14 @@ async def _fill(
 
         def texts_for(names: Mapping[str, str]) -> FetchedTexts:
             rows = list(read_metadata(folder))
-            return fetched_texts(saved, names, link, published=authors.labels, earlier_rows=rows)
+            texts = fetched_texts(saved, names, link, published=authors.labels, earlier_rows=rows)
+            if rows and loses_labels(
+                rows,
+                map(json.loads, texts.files[METADATA_FILE].splitlines()),
+                {image.stem for image in images},
+            ):
+                changes.save(METADATA_FILE)
+            return texts
 
         def describe() -> tuple[FetchedTexts, list[str]]:
             files.sync()
@@ -390,6 +401,7 @@ async def _fill(
     for written in (folder, folder / IMAGES):
         await in_thread(remove_leftovers_of_all_hosts, str(written))
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
+    kept += await in_thread(lambda: list(changes.warnings(gone)))
     found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
     return _with_outcome(found, authors)
 

@@ -35,6 +35,8 @@ from facechain.system.workers.worker_calls import WorkerCalls
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember
 
+    from .readers_changes import ReadersChanges
+
 ItemT = TypeVar("ItemT")
 
 _LARGE_IMAGE: Final = process_wide_lock()
@@ -63,8 +65,14 @@ class Match(Enum):
 class ImageFiles:
     """The image files of a folder, and what became of each image so far. Threads may share it."""
 
-    def __init__(self, folder: Path, on_count: Callable[[int], object]) -> None:
-        """List the files in `folder`. `on_count` is called with the number of finished images."""
+    def __init__(
+        self, folder: Path, on_count: Callable[[int], object], changes: ReadersChanges | None = None
+    ) -> None:
+        """List the files in `folder`. `on_count` is called with the number of finished images.
+
+        `changes` gets a copy of each file before it is replaced.
+        """
+        self._changes = changes
         self._folder = folder
         self._on_count = on_count
         self._lock = threading.Lock()
@@ -197,9 +205,11 @@ class ImageFiles:
 
     def _save(self, image: BatchMember, data: bytes, origin: Origin, match: Match) -> None:
         name = image_file_name(image.stem, data)
-        write_file(f"{self._folder}/{name}", data, durability=Durability.NONE)
         if name in self.earlier.get(image.stem, ()):
+            if self._changes is not None:
+                self._changes.save(f"{self._folder.name}/{name}", data)
             self.replaced.append(name)
+        write_file(f"{self._folder}/{name}", data, durability=Durability.NONE)
         self._count(image, name, origin, match)
 
     def _count(self, image: BatchMember, name: str, origin: Origin, match: Match) -> None:

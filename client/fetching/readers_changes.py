@@ -1,0 +1,74 @@
+"""Saves the files that a reader has changed in a fetched folder, before `fetch` restores the registered ones.
+
+The copies go into a folder beside the fetched one, because an audit would call them foreign inside it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import count
+from pathlib import Path
+
+from facechain.media.dataset.layout import IMAGES
+from facechain.media.dataset.table import FILE_NAME, image_stem
+from facechain.media.files.image_finder import join_names
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.cut_short import is_cut_short
+from facechain.system.files.synced import make_folders
+
+Row = Mapping[str, object]
+
+
+class ReadersChanges:
+    """The folder `NAME-changes` beside the fetched folder `NAME`. It is created for the first copy."""
+
+    def __init__(self, fetched: Path) -> None:
+        self._fetched = fetched
+        whole = fetched if fetched.name not in {"", ".."} else fetched.resolve()
+        self.folder = whole.with_name(f"{whole.name}-changes")
+        self._saved: dict[Path, None] = {}
+
+    def save(self, name: str, registered: bytes = b"") -> None:
+        """Copy the file `name` of the fetched folder, unless it is missing or is only a damaged start of `registered`."""
+        if not (path := self._fetched / name).is_file():
+            return
+        data = path.read_bytes()
+        if data == registered or not data.strip(b"\0") or is_cut_short(data, registered):
+            return
+        first = self.folder / name
+        copies = (first.with_stem(f"{first.stem}-{number}") if number > 1 else first for number in count(1))
+        copy = next(item for item in copies if not os.path.lexists(item) or _has(item, data))
+        if not copy.exists():
+            make_folders(copy.parent)
+            write_file(copy, data, replace=False)
+        self._saved[copy] = None
+
+    def warnings(self, gone: Collection[str]) -> Iterator[str]:
+        """Say where this run's copies are, and name the earlier copies of the `gone` images."""
+        if self._saved:
+            yield f"files that you changed were restored; your versions are saved as {_names(self._saved)}"
+        if copies := [
+            path for path in self.folder.glob(f"{IMAGES}/*") if path.stem.partition("-")[0] in gone
+        ]:
+            yield f"you should delete your versions of images that were withdrawn or erased: {_names(copies)}"
+
+
+def loses_labels(earlier: Iterable[Row], later: Iterable[Row], stems: Collection[str]) -> bool:
+    """Return whether a new table changes a cell of the earlier one, or drops a row that is not about the batch's `stems`."""
+    by_stem = {image_stem(row): row for row in later}
+    for row in earlier:
+        if (stem := image_stem(row)) not in stems:
+            return True
+        new = by_stem.get(stem, row)
+        if any(new.get(name) != value for name, value in row.items() if name != FILE_NAME):
+            return True
+    return False
+
+
+def _has(path: Path, data: bytes) -> bool:
+    return path.is_file() and path.read_bytes() == data
+
+
+def _names(paths: Iterable[Path]) -> str:
+    return join_names(sorted(map(str, paths)))
