@@ -23,7 +23,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-most test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-power check-ray check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-most test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-power check-ray check-false-alarms check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -166,6 +166,9 @@ check-power: $(VENV)/.dev ## CUTS=100 power cuts on ext4 lose nothing that was a
 
 check-ray: $(VENV)/.dev ## stop and continue a producer on two real Ray nodes (needs root)
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_ray.py
+
+check-false-alarms: $(VENV)/.dev ## ROUNDS=1000 audits and pages on a busy test network report no trouble
+	@PYTHONPATH=tests $(BIN)/python tests/fault/check_false_alarms.py --rounds $(or $(ROUNDS),1000)
 
 check-io: $(VENV)/.dev ## let system calls on a store fail and flip its bits (needs strace)
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_io.py --per-call $(FAULTS) --seed $(SEED)

@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
-from facechain.client.auditing.image.audit import Audit, audit_hash, audit_image, with_cut_off
-from facechain.client.auditing.image.bulk_audit import audit_each
+from facechain.client.auditing.image.audit import Audit
 from facechain.client.auditing.image.bulk_inputs import each_input, read_target
 from facechain.client.auditing.image.given_image import ImageInput, read_given
 from facechain.client.auditing.image.image_reading import (
     AuditedImage,
     read_image,
 )
-from facechain.client.auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
+from facechain.client.auditing.image.regenerator import RegenerationPolicy
+from facechain.client.auditing.image.whole_audit import audit_many, audit_one
 from facechain.client.auditing.trust.trust_store import TrustStore, read_network
 from facechain.client.base.api_tokens import client_for
 from facechain.client.base.asyncio_bridge import in_thread
@@ -171,17 +171,11 @@ class AsyncNodeClient:
         result differs. Pass `regenerate=True` to raise a `ClientError` if regeneration is not possible, or
         `regenerate=False` to skip it.
         """
-        trust_store = self._trust_store()
-        if isinstance(image, str):
-            found = await audit_hash(
-                self.api, read_digest(image), trusted=self._trusted, trust_store=trust_store
-            )
-        else:
-            found = await audit_image(
-                self.api, await in_thread(_read, image), trusted=self._trusted, trust_store=trust_store
-            )
-        found = await with_cut_off(self.api, found, trust_store)
-        return await regenerate_one(self.api, found, RegenerationPolicy(regenerate=regenerate))
+        subject = read_digest(image) if isinstance(image, str) else await in_thread(_read, image)
+        policy = RegenerationPolicy(regenerate=regenerate)
+        return await audit_one(
+            self.api, subject, trusted=self._trusted, trust_store=self._trust_store(), policy=policy
+        )
 
     def audit_many(
         self, images: AuditSource | Iterable[AuditSource], *, regenerate: bool | None = None
@@ -192,10 +186,14 @@ class AsyncNodeClient:
         `audit_batch` for the meaning of `regenerate`. Use that method if you also want to check that a batch
         folder is complete.
         """
-        audits = audit_each(
-            self.api, each_input(images), trusted=self._trusted, trust_store=self._trust_store()
+        policy = RegenerationPolicy(regenerate=regenerate)
+        return audit_many(
+            self.api,
+            each_input(images),
+            trusted=self._trusted,
+            trust_store=self._trust_store(),
+            policy=policy,
         )
-        return regenerate_each(self.api, audits, RegenerationPolicy(regenerate=regenerate))
 
     async def audit_batch(
         self,

@@ -20,7 +20,7 @@ from facechain.client.auditing.image.evidence_json import (
     reproduction_json,
 )
 from facechain.client.auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
-from facechain.client.auditing.trust.cut_off import cut_off_warning
+from facechain.client.auditing.trust.cut_off import MAY_BE_WITHDRAWN, CutOff, find_cut_off
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, ExitCode, UnreachableError, UsageError
 from facechain.consensus.audit.model_terms import registered_terms
@@ -120,7 +120,7 @@ class MarkDetector:
 
     Once this is set, the remaining images are checked without the node.
     """
-    _cut_off: list[str | None] = field(default_factory=list, init=False, repr=False)
+    _cut_off: list[CutOff | None] = field(default_factory=list, init=False, repr=False)
 
     async def detect_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
@@ -151,13 +151,13 @@ class MarkDetector:
     async def _regenerated(self, regenerator: Regenerator, item: Detected) -> Detected:
         if item.found is not None and (lookup := item.found.lookup) is not None:
             result = await regenerator.check(lookup.judgement, is_copy=lookup.match is not None, is_file=True)
-            result = result.of_file_with(item.further_data)
+            result = regenerator.of_file_with(result, item.further_data)
             found = result.apply_to_detection(item.found)
             item = replace(item, found=found, exit_code=found.finding.exit_code, reproduction=result)
-        if self.regenerate and not item.regenerated and item.exit_code is ExitCode.OK:
-            return replace(
-                item, exit_code=ExitCode.UNVOUCHED
-            )  # it could not be checked; a mismatch has failed above
+            item = _despite(item, self._cut_off[0])
+        is_proof_missing = not item.regenerated or (item.reproduction and item.reproduction.error)
+        if self.regenerate and is_proof_missing and item.exit_code is ExitCode.OK:
+            return replace(item, exit_code=ExitCode.UNVOUCHED)  # a mismatch has failed above
         return item
 
     async def _check(self, data: bytes, name: str, *, is_file: bool = True) -> Detected:
@@ -174,11 +174,8 @@ class MarkDetector:
         needs_node = (
             self.unreachable and found.finding is Finding.CANNOT_TELL and not isinstance(image, ImageRejected)
         )
-        if found.lookup is not None and not self._cut_off:  # asked once, for all images
-            self._cut_off.append(await cut_off_warning(self.client, self.trust_store))
         return Detected(
             name=name,
-            cut_off=None if found.lookup is None else self._cut_off[0],
             found=found,
             is_file_examined=is_file,
             exit_code=ExitCode.UNREACHABLE if needs_node else found.finding.exit_code,
@@ -200,6 +197,8 @@ class MarkDetector:
         )
         reason = self.unreachable
         if not reason:
+            if not self._cut_off:  # asked once, for all images
+                self._cut_off.append(await find_cut_off(self.client, self.trust_store))
             try:
                 found = await look_up(registry, always_read_watermark=True)
             except ClientError as error:
@@ -212,6 +211,25 @@ class MarkDetector:
                     found, is_compared_by_node=registry.is_node_believed, upload_error=registry.upload_error
                 )
         return NoLookup(reason=reason, watermark=await registry.read_watermark())
+
+
+def _despite(item: Detected, cut_off: CutOff | None) -> Detected:
+    """Return a result as far as it stands, given that its node may have missed blocks."""
+    from facechain.media.verdict.results import Finding
+
+    found = item.found
+    if cut_off is None or found is None or found.lookup is None:
+        return item
+    judgement = cut_off.apply(found.lookup.judgement)
+    if judgement is found.lookup.judgement or found.finding is not Finding.MARKED:
+        return replace(item, cut_off=cut_off.text)
+    found = replace(
+        found,
+        finding=Finding.CANNOT_TELL,
+        headline=f"{found.headline} However, {MAY_BE_WITHDRAWN}.",
+        lookup=replace(found.lookup, judgement=judgement),
+    )
+    return replace(item, found=found, exit_code=found.finding.exit_code, cut_off=cut_off.text)
 
 
 def _unreadable(name: str, error: ClientError) -> Detected:

@@ -85,6 +85,13 @@ RATE_WINDOW_SECONDS = 10.0
 
 _log = logging.getLogger(__name__)
 
+ARRIVAL_SECONDS = 5.0
+"""How long a node may go without being up to date before it counts as catching up."""
+RECENT_BLOCK_MS = 60_000
+"""The age up to which a block may still be spreading through the network."""
+UNANNOUNCED_BLOCKS = 8
+"""How many more blocks a peer on the same chain may report than it has sent headers for."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeKeys:
@@ -570,13 +577,15 @@ class Node:
         """Return the node's runtime status: version, uptime, synchronisation progress and mining."""
         sync, now = self.hub.sync, time.monotonic()
         behind, lost = sync.behind(), self._lost_final_block
+        is_held_up = lost is not None or bool(self.chain.clock_watch.ahead_ms(clock_ms()))
         return RuntimeStatus(
             version=find_version(),
             node_key=self._keys.identity.public,
             uptime_seconds=now - self._started,
             best_known_height=behind.height,
             lost_final_block=lost,
-            syncing=lost is not None or sync.is_behind() or bool(self.chain.clock_watch.ahead_ms(clock_ms())),
+            syncing=is_held_up or sync.is_behind(),
+            catching_up=is_held_up or self._is_block_overdue(now),
             progress=behind.progress,
             blocks_per_second=self._rate.per_second(now),
             eta_seconds=self._rate.eta_seconds(behind.blocks, now),
@@ -602,13 +611,27 @@ class Node:
             mining_failure=None if self.workers is None else self.workers.backend_failure,
         )
 
-    def _count_following_peers(self) -> int:
-        """Count the peers whose best known block is on the active chain, and that have claimed no higher one."""
-        known = ((link, self.hub.sync.chain_of(link.id)[1]) for link in self.hub.links.values())
-        return sum(
-            best is not None and best.height >= link.claimed_height and self.chain.tree.is_active(best)
-            for link, best in known
+    def _is_block_overdue(self, now: float) -> bool:
+        """Return whether this node lacks a block that is not simply on its way from a peer."""
+        missing, since = self.hub.sync.missing_block(), self.hub.sync.up_to_date_at
+        if missing is None:
+            return False
+        return (
+            since is None or now - since > ARRIVAL_SECONDS or clock_ms() - missing.time_ms > RECENT_BLOCK_MS
         )
+
+    def _count_following_peers(self) -> int:
+        """Count the peers on this node's chain, allowing for the blocks that are still on their way in either direction."""
+        tree, count = self.chain.tree, 0
+        for link in self.hub.links.values():
+            best = self.hub.sync.chain_of(link.id)[1]
+            if best is None or not (tree.is_active(best) or tree.is_ancestor(tree.tip, best)):
+                continue
+            is_far_behind = (
+                tree.tip.height - best.height > 1 and tree.tip.time_ms - best.time_ms > RECENT_BLOCK_MS
+            )
+            count += link.claimed_height <= best.height + UNANNOUNCED_BLOCKS and not is_far_behind
+        return count
 
     def store_trouble(self) -> StoreFailure | None:
         """Return why the store cannot be written; None if it works."""

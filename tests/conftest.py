@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from facechain.cli.main import _GC_THRESHOLDS
+from facechain.client.auditing.trust import cut_off
 from facechain.node.keys import pkcs8
 from support import hung_processes, light_installation, run_report
 from support.warm_start import use_real_program, warm_facechain
@@ -153,6 +154,14 @@ def _cheap_passphrases() -> Iterator[None]:
     """Encrypt keys in this process at a low scrypt cost, instead of 0.2 s. Commands in child processes pay in full."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pkcs8, "SCRYPT_N", 16)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _no_wait_for_blocks() -> Iterator[None]:
+    """Ask a node that lacks blocks again at once. Commands in child processes wait in full."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cut_off, "RETRY_DELAYS_SECONDS", (0.0, 0.1))
         yield
 
 

@@ -1,8 +1,7 @@
-"""Audits an image, which means verifying its registration, for `facechain audit` and `facechain attest`."""
+"""Audits an image, which means verifying its registration, for `facechain attest`."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -13,7 +12,6 @@ from .hexadecimal import hash_or_file
 from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
-    from facechain.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
 
 
@@ -23,25 +21,15 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
+    from facechain.client.auditing.image.image_reading import open_image
     from facechain.client.base.api_tokens import ask_node
 
-    return ask_node(api, data_dir, image_look_up(subject, *network_and_trust_store(trust_network, data_dir)))
-
-
-def image_look_up(
-    subject: str, trusted: bytes | None, trust_store: TrustStore | None
-) -> Callable[[NodeApi], Awaitable[Audit]]:
-    """Read the image that a path names, or parse a hash. Return the function that audits it through a node.
-
-    Raises:
-        UsageError: the subject is neither a hash nor a readable image.
-    """
-    from facechain.client.auditing.image.image_reading import open_image
-
-    named = hash_or_file(subject)
+    (trusted, store), named = network_and_trust_store(trust_network, data_dir), hash_or_file(subject)
     if isinstance(named, bytes):
-        return partial(audit_hash, digest=named, trusted=trusted, trust_store=trust_store)
-    return partial(audit_image, image=open_image(named), trusted=trusted, trust_store=trust_store)
+        return ask_node(api, data_dir, partial(audit_hash, digest=named, trusted=trusted, trust_store=store))
+    return ask_node(
+        api, data_dir, partial(audit_image, image=open_image(named), trusted=trusted, trust_store=store)
+    )
 
 
 def network_and_trust_store(

@@ -28,8 +28,8 @@ def write_proof(
     trust_network: str | None,
     api: str,
     data_dir: DataDir,
-) -> None:
-    """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
+) -> bool:
+    """Write the proof of an audit's result to `path`. If there is none, report why on stderr and return False."""
     from facechain.client.auditing.image.proof_files import NoProof
 
     try:
@@ -37,7 +37,7 @@ def write_proof(
             proof = node.proof(found)
     except NoProof as error:
         say(f"{path} was not written: {error.message}")
-        return
+        return False
     path.write_bytes(proof.content)
     sync_output(path)
     say(f"wrote {path} ({len(proof.content):,} bytes)")
@@ -52,6 +52,7 @@ def write_proof(
             "it again after the administrators have run `facechain checkpoint witness` or `facechain checkpoint "
             "create`."
         )
+    return True
 
 
 def _what_it_shows(absence: JudgedAbsence) -> str:

@@ -211,7 +211,7 @@ def _notes(audit: Audit, *, is_offline: bool) -> Iterator[str]:
     if claim is None or claim.provenance is None:
         yield from cut_off_lines(audit.cut_off)
         return
-    if audit.result is Result.VERIFIED and not (found and found.is_proven):
+    if (audit.result is Result.VERIFIED or audit.lacks_blocks) and not (found and found.is_proven):
         yield ONLY_A_CLAIM
     is_relevant = found is not None and (audit.result is Result.VERIFIED or found.regenerated is not None)
     if found is not None and is_relevant and not is_routine(found, claim.provenance):

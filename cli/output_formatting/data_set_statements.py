@@ -10,6 +10,7 @@ from facechain.client.auditing.data_set.results import BatchAudit, LooseAudit
 from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.client.auditing.image.regenerator import NOT_SAMPLED
+from facechain.client.auditing.trust.cut_off import REMEDY
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import counted, date_text
 from facechain.consensus.base.steps import Step
@@ -201,7 +202,8 @@ def set_step(
     if result in {Result.WITHDRAWN, Result.DISPUTED}:
         return Step(f"stop using the {result} images, and ask their author for replacements")
     if result == Result.CANNOT_TELL:
-        return Step("do not treat these images as proven until they can be regenerated")
+        unproven = "do not treat these images as proven until they can be regenerated"
+        return Step(REMEDY if found.lacks_blocks and not problems else unproven)
     originals = Step(
         "ask the author for the original files, or fetch them into a new folder, and check those"
     )

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.audit_one_image import image_look_up
+from facechain.cli.common.hexadecimal import hash_or_file
 from facechain.cli.common.options import (
     LongNameOption,
     api_option,
@@ -44,7 +44,7 @@ from facechain.client.auditing.data_set.subjects import (
     SetSubject,
     is_block_hash,
 )
-from facechain.client.auditing.image.audit import Audit, with_cut_off
+from facechain.client.auditing.image.audit import Audit
 from facechain.client.base.errors import UnreachableError
 from facechain.consensus.base.steps import Step
 from facechain.media.verdict.sentence_formatting import sentence
@@ -206,18 +206,20 @@ def _resolve(run: AuditRun, arguments: Sequence[str]) -> ImageSubject | SetSubje
 
 
 def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
-    from facechain.client.auditing.image.regenerator import regenerate_one
+    from facechain.client.auditing.image.image_reading import open_image
+    from facechain.client.auditing.image.whole_audit import audit_one
 
     trusted, trust_store = run.trust()
     source = str(image.source)
-    look_up = image_look_up(source, trusted, trust_store)
+    named = hash_or_file(source)
+    subject = named if isinstance(named, bytes) else open_image(named)
 
     async def check(client: NodeApi) -> tuple[Audit, bool]:
-        found = await with_cut_off(client, await look_up(client), trust_store)
-        return await regenerate_one(client, found, run.policy), await is_block_hash(client, found)
+        found = await audit_one(client, subject, trusted=trusted, trust_store=trust_store, policy=run.policy)
+        return found, await is_block_hash(client, found)
 
     found, is_block = run.ask(check)
-    run.save_proof(found)
+    run.save_proof(found, source)
     answer = audit_answer(found, detect=run.commands.detect(source))
     if is_block:
         note, step = run.commands.about_block(found.digest)

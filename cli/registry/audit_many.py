@@ -100,9 +100,8 @@ def _identify(run: AuditRun, subject: Subject) -> ImageSubject | SetSubject:
 
 def _audit_images(run: AuditRun, given: Sequence[Path | str], output: AuditOutput) -> None:
     """Audit image files and hashes that have no result yet, and then the batches whose ids were among the hashes."""
-    from facechain.client.auditing.image.bulk_audit import audit_each
     from facechain.client.auditing.image.bulk_inputs import each_input
-    from facechain.client.auditing.image.regenerator import regenerate_each
+    from facechain.client.auditing.image.whole_audit import audit_many
     from facechain.client.auditing.trust.cut_off import cut_off_warning
 
     remaining = [item for item in each_input(given) if not output.has_result(item.name)]
@@ -112,8 +111,11 @@ def _audit_images(run: AuditRun, given: Sequence[Path | str], output: AuditOutpu
     batches = []
 
     async def check(client: NodeApi) -> None:
-        done, audits = 0, audit_each(client, iter(remaining), trusted=trusted, trust_store=trust_store)
-        async with aclosing(regenerate_each(client, audits, run.policy)) as results:
+        done = 0
+        audits = audit_many(
+            client, iter(remaining), trusted=trusted, trust_store=trust_store, policy=run.policy
+        )
+        async with aclosing(audits) as results:
             async for item in results:
                 batch = await run.resolver.batch_instead_of(client, item.audit, list_length=len(given))
                 if batch is None:

@@ -6,9 +6,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from facechain.cli.common.audit_one_image import network_and_trust_store
+from facechain.cli.common.output import say
 from facechain.cli.common.saved_proof import write_proof
 from facechain.cli.common.trusted_network import is_api_named, trusted_network
 from facechain.cli.errors import UsageError
@@ -27,8 +29,6 @@ from .data_set_options import expected_batch
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from facechain.cli.output_formatting.audit_file import AuditFile
     from facechain.client.auditing.data_set.auditor import Auditor
     from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
@@ -135,14 +135,19 @@ class AuditRun:
                 raise
             output.add_single(Audited(name=str(subject.path), audit=None, error=error))
             return
-        self.save_proof(found)
+        self.save_proof(found, None if isinstance(subject, FoundBatch) else str(subject.path))
         output.report(listener.verdict(found))
 
-    def save_proof(self, found: Audit | BatchAudit | DataSetAudit) -> None:
-        """Write the file of `--proof`, if that option was given."""
-        if self.proof is not None:
-            write_proof(
-                found, self.proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
+    def save_proof(self, found: Audit | BatchAudit | DataSetAudit, subject: str | None) -> None:
+        """Write the file of `--proof`, if that option was given. `subject` is the path or hash that it is about."""
+        if self.proof is None:
+            return
+        is_written = write_proof(
+            found, self.proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
+        )
+        if is_written and subject is not None and found.lacks_blocks:
+            say(
+                f"note: to check the proof as of its own date, {self.commands.verify_with(Path(subject), self.proof)}"
             )
 
     def verify_commands(self, arguments: Sequence[str], *, is_node_gone: bool) -> Step:

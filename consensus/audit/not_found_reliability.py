@@ -50,7 +50,7 @@ class Search:
     """The current time according to the node's clock."""
     peers: int
     is_sole_producer: bool = False
-    """Whether the node is the network's only block producer, so that it cannot miss blocks even without peers."""
+    """Whether the node mines all blocks itself, so that it cannot miss blocks even without peers."""
     syncing: bool = False
     pruned_below: int = 0
     """Block height below which the node has deleted its lists of registered images. 0 or 1 if it has deleted none."""
@@ -122,13 +122,23 @@ class Search:
 NO_PEERS: Final = "has no peers"
 
 
-def why_cut_off(status: Mapping[str, Any]) -> str | None:
-    """Return why a node may lack the newest blocks, or None if nothing suggests that it does.
+def is_catching_up(status: Mapping[str, Any]) -> bool:
+    """Return whether a node lacks blocks for longer than they take to arrive. `status` is its status as JSON."""
+    return bool(status.get("catching_up", status.get("syncing")))
 
-    `status` is the node's status as JSON. The reason is a phrase such as "has no peers".
-    """
-    if status.get("syncing"):
+
+def needs_no_peers(status: Mapping[str, Any]) -> bool:
+    """Return whether a node mines all blocks itself, even if a reserve key may mine too."""
+    return bool(status.get("sole_producer") or status.get("mined_recent_blocks"))
+
+
+def why_lacking_blocks(status: Mapping[str, Any]) -> str | None:
+    """Return why a node must be taken to lack blocks, as a phrase such as "has no peers", or else None."""
+    if is_catching_up(status):
         return "is still fetching blocks"
-    if status.get("peers") == 0 and not status.get("sole_producer"):
-        return NO_PEERS
-    return "is not receiving new blocks" if status.get("stale_tip") else None
+    return NO_PEERS if status.get("peers") == 0 and not needs_no_peers(status) else None
+
+
+def why_cut_off(status: Mapping[str, Any]) -> str | None:
+    """Return why a node may lack the newest blocks, or None if nothing suggests that. An old tip counts too."""
+    return why_lacking_blocks(status) or ("is not receiving new blocks" if status.get("stale_tip") else None)

@@ -222,6 +222,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "`statements_sent` counts the statements sent, and `statements_sent_again` those that had been sent to the "
         "same peer before.",
         "pruned_below": "This node has deleted the records below this height.",
+        "catching_up": "Whether the node has lacked blocks for more than a few seconds. Unlike `syncing`, it stays false "
+        "while a new block is on its way.",
         "sole_producer": "Whether this node mines with the network's only producer key.",
         "mined_recent_blocks": "Whether this node is mining and no other producer has signed any of the last 60 blocks.",
         "recent_peers": "The number of nodes that were connected in the last 14 days while this node was mining.",

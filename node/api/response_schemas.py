@@ -182,6 +182,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_status": record(
             "stale_tip", "missing_files", "data_sets", "mining_waits", "mining_paused", "lost_final_blocks",
             "sole_producer", "public_url", "mirror_urls", "mined_recent_blocks", "recent_peers", "witness",
+            "catching_up",
             network_id=HEX,
             name=TEXT,
             version=TEXT,
@@ -201,6 +202,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             mempool=record(statements=NUMBER, bytes=NUMBER),
 batches_waiting=FLAG,
             mining=FLAG,
+            catching_up=FLAG,
             sole_producer=FLAG,
             mined_recent_blocks=FLAG,
             recent_peers=NUMBER,

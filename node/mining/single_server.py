@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from facechain.consensus.audit.not_found_reliability import needs_no_peers
+
 
 def is_single_server(status: Mapping[str, Any], *, has_named_peers: bool) -> bool:
     """Return whether the node with this `status` mines the chain alone, and has neither a configured nor a recent peer."""
-    mines_alone = status.get("sole_producer") or status.get("mined_recent_blocks")
-    return bool(mines_alone) and not has_named_peers and not status.get("recent_peers")
+    return needs_no_peers(status) and not has_named_peers and not status.get("recent_peers")

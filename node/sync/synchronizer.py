@@ -24,6 +24,7 @@ out the returned actions. This module connects no blocks: it emits complete ones
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 
 from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block, SealedHeader
@@ -68,6 +69,8 @@ UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
 Finding these errors requires the chain's state, and an honest peer may announce a block before it has checked
 the block against that state.
 """
+KNOWN_PRODUCER_BLOCKS = 256
+"""The number of newest blocks whose signers are known to be producers without reading the store."""
 
 
 class Synchronizer:
@@ -99,6 +102,8 @@ class Synchronizer:
         self._bodies = BodySync(chain, self._peers, source, limits, self.counts)
         self._announcers = HighBandwidthPeers(limits.announcers, limits.announcer_swap)
         self._seek_at = 0.0
+        self.up_to_date_at: float | None = None
+        """When this node last had peers and no `missing_block`. None if it has not yet."""
         self.served = ServedBodies(lambda block_hash: chain.block(block_hash))  # noqa: PLW0108 - bind late
         self._assemblies, self._asked = self._bodies.assemblies, self._bodies.asked
         self._news = StatusThrottle(chain.tree.tip.hash, limits.status_seconds)
@@ -150,6 +155,27 @@ class Synchronizer:
         Headers alone do not count, because a peer can withhold the bodies.
         """
         return any(self._bodies.paths.can_follow(state) for state in self._peers.values())
+
+    def _note_if_up_to_date(self, now: float) -> None:
+        """Set `up_to_date_at` if a peer has reported its chain, and no block is missing."""
+        if any(state.tip_hash for state in self._peers.values()) and self.missing_block() is None:
+            self.up_to_date_at = now
+
+    def missing_block(self) -> HeaderNode | None:
+        """Return a block that this node lacks, and that one of its chain's recent producers has signed, or else None.
+
+        The roles behind a header are unknown until its parent is connected. Unlike `is_behind`, this ignores the
+        headers that anyone could have made up.
+        """
+        tip, paths = self._chain.tree.tip, self._bodies.paths
+        for state in filter(paths.can_follow, self._peers.values()):
+            path, goal = paths.path(state), paths.goal(state)
+            lowest = () if path is None else islice(path.window(self._limits.window_blocks), 1)
+            producers = {node.producer for node in islice(tip.ancestors(), KNOWN_PRODUCER_BLOCKS)}
+            for node in (*(node for node in lowest if node.height > tip.height), goal):
+                if node is not None and (node.producer in producers or not tip.height):
+                    return node
+        return None
 
     def best_known_height(self) -> int:
         """Return the height of the best downloadable chain, judged by received headers rather than peers' claims."""
@@ -364,6 +390,7 @@ class Synchronizer:
 
     def on_tip_changed(self, now: float) -> list[Action]:
         """After a tip change, discard finished downloads, drop peers on invalid chains, and request more bodies."""
+        self._note_if_up_to_date(now)
         actions: list[Action] = []
         for peer, state in self._peers.items():
             state.lacks = {item for item in state.lacks if not self._bodies.is_settled(item)}
@@ -383,6 +410,7 @@ class Synchronizer:
 
     def on_tick(self, now: float) -> list[Action]:
         """Handle timeouts, and send any status messages and requests that are due."""
+        self._note_if_up_to_date(now)
         actions: list[Action] = []
         if self._news.is_due(self._chain.tree.tip.hash, now):
             actions += [Send(peer, self.status()) for peer in self._peers]

@@ -153,6 +153,10 @@ DEFENCES: Final[dict[str, Change]] = {
         patched("node.peers.message_dispatch", _signatures_are_valid=yes),
     ),
     "authority": patched("node.chain.active_chain", check_producer_eligible=nothing),
+    "known-producers": patched(
+        "node.sync.synchronizer:Synchronizer",
+        missing_block=lambda sync: sync._chain.tree.best_header if sync.is_behind() else None,
+    ),
     "median-time": removals.context_follows("median_time_ms"),
     "future-limit": patched("node.chain.active_chain", check_time=nothing),
     "header-memory": patched("node.chain.active_chain", HEADERS_WAITING_MAX=HUGE),

@@ -114,6 +114,7 @@ _BY_FILE: Final = {
         "in-flight": "test_peer_is_asked_for_six_bodies_at_a_time",
         "in-flight-bytes": "test_all_peers_together_are_asked_for_64_mib",
         "announcer-count": "test_three_peers_are_asked_to_announce_with_leaves",
+        "known-producers": "test_only_a_known_producers_header_counts_as_a_missing_block",
         "body-stalls": "test_peer_that_withholds_a_body_is_dropped_at_its_third_timeout",
         "statement-stalls": "test_peer_that_withholds_a_statement_is_dropped_but_not_at_once",
         "asked-for": "test_only_requested_statements_are_taken_from_a_reply",

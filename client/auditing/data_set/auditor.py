@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from facechain.client.auditing.image.regenerator import RegenerationPolicy
 from facechain.client.auditing.trust.batch_nodes import BatchNodes, find_nodes, remembered_nodes
-from facechain.client.auditing.trust.cut_off import cut_off_warning
+from facechain.client.auditing.trust.cut_off import CutOff, cut_off_warning, find_cut_off
 from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
 from facechain.client.auditing.trust.untrusted_chain import HeaderFromFuture
 from facechain.client.base.asyncio_bridge import in_thread, run_offline
@@ -95,7 +95,7 @@ class Auditor(AuditOptions):
             # 2. Verify the proof files.
             async with self._alterations_first(path, lambda alone: alone.audit_data_set(path)):
                 proofs = await in_thread(self._read_proofs, data_set)
-            fetched = await self._fetched_batches(data_set)
+            fetched, cut_off = await self._fetched_batches(data_set)
             # 3. Find the batches.
             found, unknown, rest = await self._find_batches(data_set, proofs)
             proofs = self._compare_with_link(path, found, proofs)
@@ -113,13 +113,11 @@ class Auditor(AuditOptions):
                 is_strict = self.subset or not self.spares_plain_folders or bool(batches)
                 auditor = replace(self, trust=replace(self.trust, client=None)) if fetched else self
                 check = LooseCheck(auditor, rest, proofs=fetched or proofs, is_strict=is_strict)
-                loose = await check.run(in_batches)
-                if (
-                    loose.images
-                    and (warning := await cut_off_warning(auditor.trust.client, auditor.trust.trust_store))
-                    is not None
-                ):
-                    self.listener.note(warning)
+                if not fetched and len(rest):
+                    cut_off = await find_cut_off(self.trust.client, self.trust.trust_store)
+                loose = await check.run(in_batches, cut_off)
+                if loose.images and cut_off is not None:
+                    self.listener.note(cut_off.text)
                 if not (batches or loose.images):
                     raise _no_image(rest)
         return DataSetAudit(path=path, batches=batches, loose=loose, unknown=unknown)
@@ -271,18 +269,18 @@ class Auditor(AuditOptions):
             advice=Step(step, ". To check only the images, pass --subset"),
         )
 
-    async def _fetched_batches(self, data_set: DataSet) -> list[RegisteredBatch]:
+    async def _fetched_batches(self, data_set: DataSet) -> tuple[list[RegisteredBatch], CutOff | None]:
         """Return the fetched batches of other networks that the proof files of a data set without batch folders name.
 
         Each comes from its remembered node. The images are then compared with these batches alone, and are not looked up
-        on their networks.
+        on their networks. Also return why one of those nodes may have missed blocks, if one may.
         """
         if self.trust.client is None or data_set.batches:
-            return []
+            return [], None
         contents = data_set.divide(())[1]
         inside = await in_thread(proofs_inside, contents)
         proofs = {named: proof for named, proof in inside.items() if self.trust.of_proof(*named).source}
-        batches = []
+        batches, cut_offs = [], []
         for batch, network in await in_thread(with_images_in, contents, proofs):
             parts = [part.evidence.batch.statement.id for part in proofs[batch, network].parts]
             nodes, read = await remembered_nodes(self.trust, batch, network), partial(_read_parts, parts)
@@ -290,15 +288,14 @@ class Auditor(AuditOptions):
                 (await read(self.trust), None) if nodes is None else await self._read_at_first(nodes, read)
             )
             async with self.trust.of(source) as there:
-                if (warning := await cut_off_warning(there.node, there.trust_store)) is not None:
-                    self.listener.note(warning)
+                cut_offs.append(await find_cut_off(there.node, there.trust_store))
             batches.append(found)
             if batches[-1].id != batch:
                 raise CheckFailedError(
                     f"a proof file in {data_set.path} claims to be for batch {batch.hex()}, but contains "
                     "different parts"
                 )
-        return batches
+        return batches, max(filter(None, cut_offs), key=lambda cut_off: cut_off.lacks_blocks, default=None)
 
     async def _find_batches(
         self, data_set: DataSet, proofs: Sequence[RegisteredBatch]

@@ -19,7 +19,7 @@ from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem
 from facechain.client.auditing.image.bulk_inputs import AuditInput
 from facechain.client.auditing.image.regeneration_result import overruled
 from facechain.client.auditing.image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
-from facechain.client.auditing.trust.cut_off import cut_off_warning
+from facechain.client.auditing.trust.cut_off import CutOff, find_cut_off
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.versions import newer_version
@@ -62,6 +62,7 @@ _PROBLEMS: Final = {
 
 async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Contents | None) -> BatchAudit:
     """Check a folder against a verified batch or, without a folder, the batch's pixel hashes."""
+    cut_off = await find_cut_off(options.trust.client, options.trust.trust_store)
     files: BatchMatcher | ListMatcher | None = None
     if folder is not None and folder.is_listed:
         options = replace(options, subset=options.subset or folder.is_one_shard)
@@ -70,11 +71,12 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
         files = await in_thread(partial(BatchMatcher, folder, batch, subset=options.subset))
         await files.find_published_labels(options.trust.client)
     with Regenerator(options.trust.client, options.policy) as regenerator:
-        found = await _BatchCheck(options, batch, regenerator, files).run()
+        found = await _BatchCheck(options, batch, regenerator, files, cut_off).run()
     return replace(
         found,
         newer_version=await newer_version(options.trust.client, batch.parts[0].id),
-        cut_off=await cut_off_warning(options.trust.client, options.trust.trust_store),
+        cut_off=None if cut_off is None else cut_off.text,
+        lacks_blocks=cut_off is not None and cut_off.lacks_blocks,
     )
 
 
@@ -108,7 +110,9 @@ class _BatchCheck:
         batch: RegisteredBatch,
         regenerator: Regenerator,
         files: BatchMatcher | ListMatcher | None,
+        cut_off: CutOff | None,
     ) -> None:
+        self._cut_off = cut_off
         self._options = options
         self._trust = options.trust
         self._batch = batch
@@ -381,7 +385,9 @@ class _BatchCheck:
     def _report(self, item: Audited) -> None:
         prefix = "" if self._files is None else self._files.contents.subject_prefix
         is_from_link = self._trust.source is not None and self._trust.source.is_from_link
-        self._options.listener.image(replace(item, name=prefix + item.name, network_from_link=is_from_link))
+        self._options.listener.image(
+            replace(item.despite(self._cut_off), name=prefix + item.name, network_from_link=is_from_link)
+        )
 
 
 async def _map_in_turn(

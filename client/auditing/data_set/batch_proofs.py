@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.auditing.image.proof_files import NoProof, Proof
 from facechain.client.auditing.image.registration_evidence import genesis_of
-from facechain.client.auditing.trust.header_chain import read_headers
+from facechain.client.auditing.trust.header_chain import read_trusted_headers
 from facechain.client.auditing.trust.other_network import other_network_error
 from facechain.client.base.errors import CheckFailedError, ClientError, UsageError
 from facechain.client.batch.batch_rejection import BatchRejected
@@ -120,8 +120,10 @@ class ProofReader:
             else trust_store.own(genesis_of(evidence.parts[0].evidence))
         )
         if self.headers is not None:
-            chain = read_headers(self.headers, trusted, check_alone=partial(_verified, name, evidence, own))
-            own = replace(own, headers=chain.client)
+            chain = read_trusted_headers(
+                self.headers, trusted, check_alone=partial(_verified, name, evidence, own)
+            )
+            own = own if chain is None else replace(own, headers=chain.client)
         batch = _verified(name, evidence, own)
         if trust_store is not None and self.remembers:
             trust_store.remember(batch.seen)

@@ -43,6 +43,7 @@ from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.image_reading import AuditedImage
+    from facechain.client.auditing.trust.cut_off import CutOff
     from facechain.client.auditing.trust.fetched_batches import BatchSource
     from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
@@ -99,7 +100,7 @@ class LooseCheck:
         self._chosen: dict[bytes, Provenance] = {}
         """The parts whose labels the images have."""
 
-    async def run(self, in_batches: Listing) -> LooseAudit:
+    async def run(self, in_batches: Listing, cut_off: CutOff | None) -> LooseAudit:
         """Audit every image, and then the card, which can also lead to the files `in_batches`."""
         options, contents = self._options, self._contents
         options.listener.start(contents, is_plain=self._is_plain)
@@ -108,7 +109,7 @@ class LooseCheck:
                 await regenerator.open_part(part.provenance, part.seed)
             async with aclosing(map_ahead(partial(self._check, regenerator), self._audits())) as results:
                 async for entry, item in results:
-                    self._count(entry, item)
+                    self._count(entry, item, cut_off)
         shares, unnamed = ((), 0) if self._is_list else await self._shares()
         terms = [registered_terms(provenance) for provenance in self._chosen.values()]
         card = await in_thread(check_card, contents, terms, in_batches)
@@ -125,6 +126,8 @@ class LooseCheck:
         labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
         if labels.problems or card.problems or self._needs_list:
             self._codes.add(ExitCode.FAILED)
+        has_passed = self._codes == {ExitCode.OK}
+        lacks_blocks = has_passed and cut_off is not None and cut_off.lacks_blocks
         return LooseAudit(
             path=contents.path,
             network_trusted=self._trust.trusted is not None or any(share.source for share in shares),
@@ -142,7 +145,8 @@ class LooseCheck:
             causes=self._causes | contents.remarks(),
             shares=shares,
             unnamed_parts=unnamed,
-            exit_code=ExitCode(most_severe_code(self._codes)),
+            exit_code=ExitCode.UNVOUCHED if lacks_blocks else ExitCode(most_severe_code(self._codes)),
+            lacks_blocks=lacks_blocks,
             is_plain=self._is_plain,
             is_list_removed=self._needs_list,
             registrations=self._registrations,
@@ -272,7 +276,7 @@ class LooseCheck:
                 return checked_seed(provenance, await published_seed(self._trust.client, provenance.batch))
         return None
 
-    def _count(self, entry: Entry, item: Audited) -> None:
+    def _count(self, entry: Entry, item: Audited, cut_off: CutOff | None) -> None:
         found = None if item.audit is None else item.audit.reproduction
         self._codes.add(item.exit_code)
         self._counts["images"] += 1
@@ -286,7 +290,9 @@ class LooseCheck:
         if found is not None:
             self._tally.add(entry.name, found, needs_reason=item.exit_code is ExitCode.OK)
         listener = self._options.listener
-        listener.image(item, is_loose_file=not (entry.is_row or self._contents.is_in_shard(entry.name)))
+        listener.image(
+            item.despite(cut_off), is_loose_file=not (entry.is_row or self._contents.is_in_shard(entry.name))
+        )
         listener.progress(self._counts["images"] + self._counts["skipped"], len(self._contents))
 
     async def _shares(self) -> tuple[tuple[BatchShare, ...], int]:

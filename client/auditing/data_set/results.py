@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.auditing.image.bulk_audit import ImageProblem
+from facechain.client.auditing.trust.cut_off import MAY_BE_WITHDRAWN
 from facechain.client.base.errors import ExitCode
 from facechain.client.base.node_url import without_credentials
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
@@ -171,6 +172,8 @@ class BatchAudit:
     """Whether the author published a labels file that is missing from the folder."""
     cut_off: str | None = None
     """A sentence that says how old the evidence is, if the node may have missed blocks."""
+    lacks_blocks: bool = False
+    """Whether the node is known to lack blocks. The result is then *cannot tell* in place of a pass."""
     not_at_signed_paths: int = 0
     """The number of files that were moved or copied to a path other than the one in the file list."""
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
@@ -209,7 +212,8 @@ class BatchAudit:
             found.add(Result.ALTERED)
         if self.labels is not None and self.labels.is_missing and not self.is_subset:
             found.add(Result.NOT_FOUND)
-        return next((item.result for item in ImageProblem if item.result in found), self.batch.result)
+        result = next((item.result for item in ImageProblem if item.result in found), self.batch.result)
+        return Result.CANNOT_TELL if result is Result.VERIFIED and self.lacks_blocks else result
 
     @property
     def exit_code(self) -> ExitCode:
@@ -292,6 +296,8 @@ class BatchAudit:
             faults.append("you have no trust anchor for this chain")
         if unchecked:
             faults.append(f"{counted(unchecked, 'image')} could not be checked")
+        if not faults and self.lacks_blocks and self.result is Result.CANNOT_TELL:
+            return f"a batch registered as {self.claimed_as}, but {MAY_BE_WITHDRAWN}"
         if faults or self.result is not Result.VERIFIED:
             return "; ".join(faults) or f"the batch is {self.result.value}"
         return ""
@@ -428,6 +434,8 @@ class LooseAudit:
     """Whether the data set contains only image files, with no label tables or shards."""
     is_list_removed: bool = False
     """Whether a published folder has `facechain.fcproof` but no file list, which fails the audit."""
+    lacks_blocks: bool = False
+    """Whether the node is known to lack blocks. The result is then *cannot tell* in place of a pass."""
     registrations: RegistrationTally = field(default_factory=RegistrationTally, repr=False, compare=False)
     """The number of registered images for each author, model and review."""
 
@@ -456,7 +464,7 @@ class LooseAudit:
     @property
     def result(self) -> str:
         """The result as a word, such as `verified`."""
-        if self.exit_code is ExitCode.UNVOUCHED and "unproven" in self.failures:
+        if self.exit_code is ExitCode.UNVOUCHED and ("unproven" in self.failures or not self.failures):
             return "cannot-tell"
         if self.is_plain and len(self.failures) == 1 and self.failures.keys() <= {"cannot-tell", "disputed"}:
             return next(iter(self.failures))
@@ -482,7 +490,8 @@ class LooseAudit:
         if faults:
             return f"in {self.path}, {'; '.join(faults)} ({self.images:,} audited)"
         claims = self.registrations.claimed_as
-        return f"{counted(self.images, 'image')} in {self.path}, registered{' as ' if claims else ''}{claims}"
+        text = f"{counted(self.images, 'image')} in {self.path}, registered{' as ' if claims else ''}{claims}"
+        return f"{text}, but {MAY_BE_WITHDRAWN}" if self.lacks_blocks else text
 
     def to_json(self) -> dict[str, Any]:
         """Return the entry for these images in the summary that `facechain audit --json --out` prints."""
@@ -533,6 +542,11 @@ class DataSetAudit:
         results = [found.is_proven for found in self.batches]
         results += [self.loose.is_proven] if self.loose is not None and self.loose.images else []
         return self.exit_code is ExitCode.OK and bool(results) and all(results)
+
+    @property
+    def lacks_blocks(self) -> bool:
+        """Whether a node that was asked is known to lack blocks."""
+        return any(part.lacks_blocks for part in (*self.batches, self.loose) if part is not None)
 
     @property
     def is_exact(self) -> bool:

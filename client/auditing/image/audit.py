@@ -7,10 +7,12 @@ process.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.client.auditing.trust.cut_off import LACKS_BLOCKS, CutOff
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import reasons_of
@@ -121,10 +123,7 @@ class Audit:
     reproduction: Reproduction | None = None
     """The result of regenerating the image, or why that was not tried. None for a saved proof of one image."""
     cut_off: str | None = None
-    """A sentence that says how old the evidence is, if the node reports that it may have missed blocks.
-
-    Bulk audits do not set it.
-    """
+    """A sentence that says how old the evidence is, if the node reports that it may have missed blocks."""
 
     @property
     def regenerated(self) -> bool | None:
@@ -141,11 +140,26 @@ class Audit:
         """Return this audit with a different judgement and the corresponding `result`."""
         return replace(self, result=judgement.result, judgement=judgement)
 
+    def despite(self, cut_off: CutOff | None) -> Audit:
+        """Return this audit as far as it stands, given that its node may have missed blocks.
+
+        The audit of an image that was not found is returned unchanged, because it gives its own reasons.
+        """
+        if cut_off is None or self.judgement is None or not self.claims:
+            return self
+        return replace(self.with_judgement(cut_off.apply(self.judgement)), cut_off=cut_off.text)
+
     @property
     def provenance(self) -> Provenance | None:
         """Who made the `primary` registration, when, and with which model. None if there is no valid registration."""
         claim = self.primary
         return None if claim is None else claim.provenance
+
+    @property
+    def lacks_blocks(self) -> bool:
+        """Whether the result is *cannot tell* only because the node lacks blocks."""
+        reasons = () if self.judgement is None else self.judgement.reasons
+        return self.result is Result.CANNOT_TELL and LACKS_BLOCKS in reasons
 
     @property
     def is_file_examined(self) -> bool:
@@ -246,8 +260,37 @@ async def audit_hash(
     by earlier audits. Without it, a proof is trusted only if signed checkpoints link it to that network's
     genesis. `ready` has proofs that a bulk audit has already fetched or verified, which saves requests.
     """
-    found = await judge_claims(client, digest, None, trusted=trusted, trust_store=trust_store, ready=ready)
-    return _audit(found, digest, None, trusted)
+    judge = partial(judge_claims, client, trusted=trusted, trust_store=trust_store)
+    found = await judge(digest, None, ready=ready)
+    return _audit(await _as_for_the_file(client, digest, found, judge), digest, None, trusted)
+
+
+async def _as_for_the_file(
+    client: NodeApi,
+    digest: bytes,
+    found: JudgedClaims,
+    judge: Callable[[bytes, Subject], Awaitable[JudgedClaims]],
+) -> JudgedClaims:
+    """If `digest` is a file's hash, let the oldest registration of its pixels decide, as it does for the file.
+
+    Which pixels the file has is only its author's claim. So another author's registration can make the result
+    worse, but cannot lend its name to the file.
+    """
+    from facechain.consensus.audit.evidence_verification import Subject
+
+    own = found.judgement.deciding
+    if own is None or own.provenance is None or own.is_of_the_pixels or own.result is Result.UNVOUCHED:
+        return found
+    pixel_hash = own.provenance.record.pixel_hash
+    if await client.claims(pixel_hash) <= 1:
+        return found
+    of_pixels = await judge(pixel_hash, Subject(pixel_hash=pixel_hash, file_hash=digest))
+    oldest = of_pixels.judgement.deciding
+    if oldest is None or oldest.provenance is None or oldest.result is own.result:
+        return found
+    if oldest.result is Result.VERIFIED and oldest.provenance.author != own.provenance.author:
+        return found
+    return of_pixels
 
 
 async def audit_image(
@@ -278,16 +321,6 @@ async def audit_image(
     )
     likeness = None if match is None or match.distance is None else match
     return replace(found, likeness=likeness, lookup=lookup)
-
-
-async def with_cut_off(client: NodeApi, audit: Audit, trust_store: TrustStore | None = None) -> Audit:
-    """Return the audit of one image with a warning added if the node is cut off from its network.
-
-    The audit of an image that was not found is returned unchanged, because it gives its own reasons.
-    """
-    from facechain.client.auditing.trust.cut_off import cut_off_warning
-
-    return replace(audit, cut_off=await cut_off_warning(client, trust_store)) if audit.claims else audit
 
 
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:

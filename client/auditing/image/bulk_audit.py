@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -26,6 +26,7 @@ from .image_reading import AuditedImage, read_image, read_small
 from .registration_evidence import PrefetchedVerifier
 
 if TYPE_CHECKING:
+    from facechain.client.auditing.trust.cut_off import CutOff
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
 
@@ -115,6 +116,14 @@ class Audited:
     """Whether the network, and therefore the author's name, is known only from a link."""
     listed_as: tuple[str, ...] = ()
     """The file names listed next to this hash in a list of checksums. Those files were not read."""
+
+    def despite(self, cut_off: CutOff | None) -> Audited:
+        """Return this result as far as it stands, given that its node may have missed blocks."""
+        return (
+            self
+            if cut_off is None or self.audit is None
+            else replace(self, audit=self.audit.despite(cut_off))
+        )
 
     @property
     def is_unproven(self) -> bool:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.client.auditing.trust.header_chain import read_headers
+from facechain.client.auditing.trust.header_chain import read_trusted_headers
 from facechain.client.auditing.trust.trust_store import read_network, trust_store
 from facechain.client.base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.file_errors import reading_input
@@ -101,7 +101,8 @@ def verify_proof(
         proof: the proof file, or its bytes.
         network: the network to trust, as its genesis file or its id in hex. Default: the data directory's
             network.
-        headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block.
+        headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block. It counts
+            only if you also trust a network.
         data_dir: the data directory whose trust store is consulted and updated. The trust store holds the
             headers and the checkpoint that were verified earlier.
 
@@ -147,9 +148,8 @@ def verify_proof(
                 advice="run the verification again without the headers to see why",
             )
 
-    return judge(
-        None if headers is None else read_headers(headers, trusted, check_alone=check_alone).client, store
-    )
+    chain = None if headers is None else read_trusted_headers(headers, trusted, check_alone=check_alone)
+    return judge(None if chain is None else chain.client, store)
 
 
 def _read_subject(image: Path | bytes | str) -> AuditedImage | bytes:

@@ -138,6 +138,10 @@ class Regenerator:
         """Return an audit with the result of generating its image again."""
         if audit.judgement is None:
             return audit
+        if audit.image is None and _is_decided_by_another_file(audit.judgement, audit.digest):
+            return audit.with_reproduction(
+                not_tried("only a file's hash was given, and another file decides its result")
+            )
         return audit.with_reproduction(
             await self.check(
                 audit.judgement,
@@ -221,13 +225,21 @@ class Regenerator:
             try:
                 found = await self._compare(part, record, image, read)
                 if not found.regenerated or has_pixels:
-                    return found.of_file_with(None if image is None else image.further_data)
+                    return self.of_file_with(found, None if image is None else image.further_data)
                 file = await self._registered_file(part, record)
                 if file is not None and file.pixel_hash == record.pixel_hash:
-                    return found.of_file_with(file.further_data)
+                    return self.of_file_with(found, file.further_data)
             except (ClientError, ExplainedError) as error:
                 return self._cannot(error)
         return Reproduction(regenerated=False, text="the file's pixels do not match its record")
+
+    def of_file_with(self, found: Reproduction, further_data: str | None) -> Reproduction:
+        """Return the result for a file that has the compared pixels and, unless it is None, `further_data`."""
+        if further_data is None or not found.is_proven:
+            return found
+        text = f"the registered seed produces these pixels, but the file also contains {further_data}"
+        error = self._cannot(CheckFailedError(text, advice="fetch the registered file, and check that")).error
+        return replace(found, is_proven=False, text=text, further_data=further_data, error=error)
 
     async def _compare(
         self, part: PortraitRecipe | Compare, record: Record, image: AuditedImage | None, read: ReadFile
@@ -336,6 +348,13 @@ class Regenerator:
         return Reproduction(
             regenerated=None, text=str(error), error=error if self._policy.regenerate else None
         )
+
+
+def _is_decided_by_another_file(judgement: Judgement, digest: bytes) -> bool:
+    deciding = judgement.deciding
+    if deciding is None or deciding.provenance is None:
+        return False
+    return digest not in {deciding.provenance.record.pixel_hash, deciding.provenance.record.file_hash}
 
 
 async def regenerate_one(client: NodeApi, audit: Audit, policy: RegenerationPolicy) -> Audit:

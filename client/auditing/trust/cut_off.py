@@ -2,36 +2,95 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-from typing import TYPE_CHECKING
+import asyncio
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.client.base.responses import Fields
-from facechain.consensus.audit.not_found_reliability import why_cut_off
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.not_found_reliability import why_cut_off, why_lacking_blocks
+from facechain.consensus.audit.revocation import Cause, Reason, Severity
 from facechain.consensus.base.display import time_text
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
+    from facechain.consensus.audit.judgement import Judgement
 
     from .trust_store import TrustStore
 
+RETRY_DELAYS_SECONDS: Final = (0.25, 0.75, 1.0, 1.0)
+"""The pauses after which a node that lacks blocks is asked again, since it may be about to get them."""
+MAY_BE_WITHDRAWN: Final = "the node lacks blocks, so it may not know of a withdrawal"
+REMEDY: Final = (
+    "ask a node that is up to date, or save a proof with --proof and check it with `facechain verify`"
+)
+LACKS_BLOCKS: Final = Reason(
+    cause=Cause.NODE_BEHIND, severity=Severity.CAUTION, text=MAY_BE_WITHDRAWN, remedy=REMEDY
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CutOff:
+    """Why a node's evidence may be out of date."""
+
+    text: str
+    """A sentence with the cause and the date of the evidence."""
+    lacks_blocks: bool
+    """True if the node is behind, is catching up or has lost its peers. False if its tip is merely old."""
+
+    def apply(self, judgement: Judgement) -> Judgement:
+        """Turn a pass into *cannot tell* if the node lacks blocks. Every other result stands."""
+        if not self.lacks_blocks or judgement.result is not Result.VERIFIED:
+            return judgement
+        provenance = None if judgement.primary is None else judgement.primary.provenance
+        claim = "registered" if provenance is None else f"registered as {provenance.claimed_as}"
+        return replace(
+            judgement,
+            result=Result.CANNOT_TELL,
+            severity=Severity.CAUTION,
+            headline=f"{claim}, but {MAY_BE_WITHDRAWN}",
+            reasons=(LACKS_BLOCKS, *judgement.reasons),
+        )
+
+
+async def find_cut_off(client: NodeApi | None, trust_store: TrustStore | None = None) -> CutOff | None:
+    """Return why a node may have missed blocks, after giving it a few seconds to get them. None if it is up to date.
+
+    Call this before the evidence is fetched, so that the evidence is at least as new as the answer.
+    """
+    cut_off = await ask_cut_off(client, trust_store)
+    for seconds in RETRY_DELAYS_SECONDS:
+        if cut_off is None or not cut_off.lacks_blocks:
+            break
+        await asyncio.sleep(seconds)
+        cut_off = await ask_cut_off(client, trust_store)
+    return cut_off
+
 
 async def cut_off_warning(client: NodeApi | None, trust_store: TrustStore | None = None) -> str | None:
-    """Return a warning with the date of a node's evidence, if the node may have missed blocks.
+    """Return at once a warning with the date of a node's evidence, if the node may have missed blocks."""
+    cut_off = await ask_cut_off(client, trust_store)
+    return None if cut_off is None else cut_off.text
 
-    It may if its status says so, and it has if its chain ends below the checkpoint in `trust_store`.
-    """
-    with suppress(ClientError):
-        if client is not None:
-            own = None if trust_store is None else trust_store.own()
-            status = await client.status()
-            causes = [why_cut_off(status.content)]
-            if own is not None and own.network_id == status.network_id and own.is_ahead_of(status.height):
-                causes.append("is behind")
-            if cause := " and ".join(filter(None, causes)):
-                time = time_text(Fields.of("status", status.content).number("tip_time_ms"))
-                return (
-                    f"the node at {client.api} {cause}, so its evidence dates from {time} and does not "
-                    "cover later withdrawals"
-                )
-    return None
+
+async def ask_cut_off(client: NodeApi | None, trust_store: TrustStore | None) -> CutOff | None:
+    """Read the node's status, and compare its height with the reader's checkpoint."""
+    if client is None:
+        return None
+    try:
+        own = None if trust_store is None else trust_store.own()
+        status = await client.status()
+        time = time_text(Fields.of("status", status.content).number("tip_time_ms"))
+    except (
+        ClientError
+    ):  # a node that only checks images has no status, and the audit reports any other failure
+        return None
+    is_behind = own is not None and own.network_id == status.network_id and own.is_ahead_of(status.height)
+    cause = " and ".join(filter(None, (why_cut_off(status.content), "is behind" if is_behind else None)))
+    if not cause:
+        return None
+    return CutOff(
+        text=f"the node at {client.api} {cause}, so its evidence dates from {time} and does not cover later withdrawals",
+        lacks_blocks=is_behind or why_lacking_blocks(status.content) is not None,
+    )

@@ -198,6 +198,17 @@ def read_headers(
         raise
 
 
+def read_trusted_headers(
+    path: Path, trusted: bytes | None, *, check_alone: Callable[[], object]
+) -> HeaderChain | None:
+    """Load a file of headers as `read_headers` does, but return None unless the reader has named a network.
+
+    Headers of a network that only a node has named confirm nothing about that node's proofs.
+    """
+    chain = read_headers(path, trusted, check_alone=check_alone)
+    return None if trusted is None else chain
+
+
 def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> None:
     """Raise CheckFailedError unless the headers in `chain` belong to the network whose id is `trusted`.
 

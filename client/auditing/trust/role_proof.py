@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from facechain.client.base.api_tokens import ask_node
 from facechain.client.base.errors import CheckFailedError, UsageError
 
-from .header_chain import HeaderChain, read_headers
+from .header_chain import HeaderChain, read_trusted_headers
 from .other_network import other_network_error
 from .untrusted_chain import refuse_conflict
 
@@ -179,7 +179,9 @@ def verify_role_proof(
         raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
     judge = partial(judge_role, file, height=height, trusted=trusted, must_vouch=True)
     chain = (
-        None if headers is None else read_headers(headers, trusted, check_alone=partial(judge, headers=None))
+        None
+        if headers is None
+        else read_trusted_headers(headers, trusted, check_alone=partial(judge, headers=None))
     )
     own = own if chain is None else replace(own, headers=chain.client)
     usable = chain if chain is not None and own.usable_headers is chain.client else own.usable_headers

@@ -101,6 +101,8 @@ class RuntimeStatus:
     blocks_per_second: float
     eta_seconds: float | None
     """Estimated time until the node has caught up, or None if it is not syncing or the rate is unknown."""
+    catching_up: bool = False
+    """Like `syncing`, but false while a new block is on its way, and for blocks that no known producer has signed."""
     behind_by: int = 0
     """Number of blocks by which the local tip is behind the best known chain."""
     bodies_missing: int = 0
@@ -118,7 +120,7 @@ class RuntimeStatus:
     recent_peers: int = 0
     """How many nodes were connected in the last days while this one mined."""
     following_peers: int = 0
-    """How many connected peers have reported a block of this node's active chain as their newest."""
+    """How many connected peers are on this node's chain, and at most a little behind or ahead."""
     witness: dict[str, str] | None = None
     """The last report of the witness in this node's process, or None if the node has none."""
     may_mine: bool = True

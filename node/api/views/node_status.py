@@ -53,6 +53,7 @@ def live_status(node: NodePort) -> JsonObject:
         "best_known_height": status.best_known_height,
         "reported_height": reported_height(node),
         "syncing": status.syncing,
+        "catching_up": status.catching_up,
         "progress": status.progress,
         "blocks_per_second": status.blocks_per_second,
         "eta_seconds": status.eta_seconds,

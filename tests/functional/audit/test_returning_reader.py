@@ -3,14 +3,18 @@
 import errno
 import json
 import os
+import re
+import shlex
 import shutil
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
-from facechain.client import NodeClient
+from facechain.client import NodeClient, verify_proof
 from facechain.client.auditing.trust import trust_store
 from facechain.client.base.errors import ClientError
 from facechain.client.base.low_level_client import NodeApi
@@ -22,7 +26,7 @@ from facechain.media.dataset.link import BatchLink
 from facechain.node.settings.data_dir import DataDir, default_data_dir
 from support.chain import ADMIN, SUBMITTER
 from support.forks import GENESIS, NETWORK, Reader, Servers
-from support.pictures import make_picture, picture_batch
+from support.pictures import describe, make_picture, picture_batch
 from support.statements import reinstate, revoke, withdraw
 from support.submitting import images
 
@@ -204,7 +208,7 @@ def test_every_answer_of_a_lagging_node_says_so(servers, lab, reader, command, b
     lab.seal(blocks)
     lab.finalize()
     reader.audit(lab, OLD)
-    codes = {"old.png": 0, "unknown.png": 1, "old.png unknown.png": 1}
+    codes = {"old.png": 8, "unknown.png": 1, "old.png unknown.png": 8}
     for line, expected in (
         (f"{name} {files}{form}", code)
         for name in ("audit", "detect")
@@ -222,6 +226,109 @@ def test_detect_says_how_old_the_evidence_of_a_node_without_peers_is(lab, comman
     lab.node.connected.clear()
     assert "evidence dates from" in command(lab, "detect old.png")[1]
     assert "has no peers" in json.loads(command(lab, "detect old.png --json")[1])["cut_off"]
+
+
+@pytest.mark.parametrize("trouble", ["no peers", "catching up"])
+def test_node_that_lacks_blocks_gives_no_pass(lab, command, monkeypatch, trouble):
+    published = Published(lab)
+    published.fetch(Path("reader"), lab)
+    lab.put(SUBMITTER, withdraw(Target(statement=published.id, record=0)))
+    if trouble == "no peers":
+        lab.node.connected.clear()
+    else:
+        monkeypatch.setattr(lab.node, "status", partial(replace, lab.node.status(), catching_up=True))
+    Path("plain").mkdir()
+    shutil.copy("old.png", "plain")
+    for line in ("audit old.png", "detect old.png", "audit plain", f"audit old.png {OLD.file_hash.hex()}"):
+        code, text = command(lab, line)
+        assert code == 8, line
+        assert "CANNOT TELL" in text, line
+        assert "VERIFIED" not in text, line
+    assert command(lab, f"audit {published.files[0]}")[0] == 7
+    assert command(lab, "audit copy")[0] == 7
+    assert published.fetch(Path("reader"), lab).is_complete
+
+
+def test_batch_gets_no_pass_from_a_node_without_peers(lab, reader):
+    published, lines = Published(lab), []
+    lab.node.connected.clear()
+    with reader.at(lab) as node:
+        audit = node.audit_batch(published.id, on_image=lines.append)
+    assert audit.result is Result.CANNOT_TELL
+    assert {line.result for line in lines} == {"cannot-tell"}
+
+
+def test_printed_command_verifies_the_proof_of_a_node_without_peers(lab, command, capsys):
+    lab.node.connected.clear()
+    code, text = command(lab, "audit old.png --proof old.fcproof")
+    assert code == 8
+    assert SUBMITTER.public.hex() in text
+    assert run(shlex.split(re.search("`facechain (verify old.png.*?)`", text)[1])) == 0
+
+
+@pytest.mark.parametrize("status", [{"mined_recent_blocks": True}, {"sole_producer": True, "syncing": True}])
+def test_node_that_mines_alone_needs_no_peers(lab, command, monkeypatch, status):
+    lab.node.connected.clear()
+    monkeypatch.setattr(lab.node, "status", partial(replace, lab.node.status(), **status))
+    assert command(lab, "audit old.png")[0] == 0
+    assert command(lab, "audit unknown.png")[0] == 1
+
+
+def test_node_is_asked_again_before_a_pass_is_withheld(lab, command, monkeypatch):
+    usual = lab.node.status()
+    statuses = iter([replace(usual, catching_up=True)])
+    monkeypatch.setattr(lab.node, "status", lambda: next(statuses, usual))
+    assert command(lab, "audit old.png")[0] == 0
+
+
+def test_hash_of_a_file_gets_the_answer_of_the_file(lab, command):
+    Image.open("old.png").save("same.webp", lossless=True)
+    same = describe(Path("same.webp").read_bytes())
+    lab.put(SUBMITTER, *picture_batch([same]))
+    assert command(lab, f"audit {same.file_hash.hex()}")[0] == 0
+    with NodeClient(lab.url) as node:
+        oldest = node.look_up(OLD.data)[0].batch
+    lab.put(SUBMITTER, withdraw(Target(statement=oldest, record=0)))
+    for subject in (
+        "same.webp",
+        same.file_hash.hex(),
+        f"{same.file_hash.hex()} {OLD.file_hash.hex()} --json",
+    ):
+        code, text = command(lab, f"audit {subject}")
+        assert code == 7, subject
+        assert '"result": "verified"' not in text
+
+
+def test_headers_count_only_with_a_named_network(lab, reader, command):
+    proof = reader.proof(lab, OLD)
+    assert command(lab, "headers sync --out chain.fcheaders")[0] == 0
+    assert verify_proof(OLD.data, proof, headers=Path("chain.fcheaders")).result is Result.UNVOUCHED
+    assert (
+        verify_proof(OLD.data, proof, headers=Path("chain.fcheaders"), network=NETWORK).result
+        is Result.VERIFIED
+    )
+
+
+def test_fetch_saves_the_readers_changes_beside_the_folder(lab):
+    published = Published(lab)
+    published.fetch(Path("reader"), lab)
+    first, second, _ = sorted(Path("copy/images").iterdir())
+    table = Path("copy/metadata.jsonl")
+    rows = [json.loads(line) | {"mine": 1} for line in table.read_text().splitlines()]
+    table.write_text("\n".join(map(json.dumps, rows)))
+    second.write_bytes(second.read_bytes()[:40])
+    published.fetch(Path("reader"), lab)
+    assert not Path("copy-changes").exists()
+    for edit in (OLD, UNKNOWN):
+        first.write_bytes(edit.data)
+        table.write_text(edited := "\n".join(map(json.dumps, [*rows, {"file_name": "mine.png"}])))
+        assert "copy-changes/metadata.jsonl" in " ".join(published.fetch(Path("reader"), lab).warnings)
+    assert published.in_copy == [True] * 3
+    assert {path.read_bytes() for path in Path("copy-changes/images").iterdir()} == {OLD.data, UNKNOWN.data}
+    assert Path("copy-changes/metadata.jsonl").read_text() == edited
+    published.erase(0)
+    assert f"copy-changes/images/{first.name}" in " ".join(published.fetch(Path("reader"), lab).warnings)
+    assert len(list(Path("copy-changes/images").iterdir())) == 2
 
 
 def test_negative_answer_says_that_submissions_wait(lab, command):

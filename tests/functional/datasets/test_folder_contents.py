@@ -94,7 +94,7 @@ def test_unknown_file_is_named_next_to_the_proof(verify, name):
 @pytest.mark.parametrize("what", FURTHER)
 def test_image_with_further_data_is_not_proven(verify, what):
     FURTHER[what](FACES)
-    text = verify()
+    text = verify(code=8)
     assert f"Not proven: {FIRST} also contains" in text
     assert "is a photograph" not in text
 

@@ -11,10 +11,10 @@ from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.node.service import clock_ms
 from facechain.node.wire import messages as wire
 from hostile.arena import HEARTBEAT_MS, INSIDER, SPACING_MS, Arena
-from hostile.attacker import Answer, Peer
+from hostile.attacker import Answer, Peer, silent
 from hostile.defences import SCALED_HEADERS
 from hostile.registry import IGNORED, Seen, attack
-from support.chain import ChainBuilder, solve
+from support.chain import STRANGER, ChainBuilder, solve
 from support.strangers import strangers_line
 
 FULL = 2_000
@@ -51,6 +51,7 @@ def line(
     *,
     step_ms: int,
     root: bytes | None = None,
+    key: LedgerKey = INSIDER,
 ) -> list[SealedHeader]:
     """Mine headers on top of a header in a tree, right in all that can be told without a body.
 
@@ -67,10 +68,10 @@ def line(
             state_root=arena.hash(),
             time_ms=context.parent_time_ms + step_ms,
             bits=context.bits,
-            producer=INSIDER.public,
+            producer=key.public,
             nonce=0,
         )
-        made.append(sealed_by(arena, header))
+        made.append(sealed_by(arena, header, key))
         parent = tree.add_header(made[-1])
     return made
 
@@ -173,6 +174,24 @@ async def heavier_chain_of_strangers(arena: Arena) -> Seen:
     if not reason and status["best_known_height"] >= height + 40:
         damage = damage or "the forged headers count as the best chain"
     return Seen(reason=reason, damage=damage)
+
+
+@attack(expects=IGNORED, without="known-producers")
+async def strangers_headers_on_a_stale_block(arena: Arena) -> Seen:
+    """Headers of a key without a role on top of a stale block, so that audits answer CANNOT TELL."""
+    height = (await arena.status())["height"]
+    tree, parent = (await arena.learn()).fork(height - 2)
+    (stale,) = line(arena, tree, parent, 1, step_ms=SPACING_MS)
+    made = line(arena, tree, tree.nodes[stale.hash], 60, step_ms=HEARTBEAT_MS, key=STRANGER)
+    await arena.join({**showing([stale, *made]), wire.GetBody: silent})
+
+    async def has(field: str) -> bool:
+        return bool((await arena.status())[field])
+
+    if not await arena.within(lambda: has("syncing"), 10):
+        return Seen(reason="", is_broken=True)
+    is_misled = await arena.within(lambda: has("catching_up"), 10)
+    return Seen(reason=IGNORED, damage="the node says that it is catching up" if is_misled else "")
 
 
 @attack(expects="bad-prevblk", bans=True, without="continuity")

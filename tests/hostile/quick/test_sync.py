@@ -13,6 +13,7 @@ from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire
 from support.chain import PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, chain_with
+from support.strangers import strangers_line
 
 
 @pytest.fixture
@@ -85,6 +86,18 @@ def test_three_peers_are_asked_to_announce_with_leaves(sync):
 def test_peer_that_withholds_a_body_is_dropped_at_its_third_timeout(builder, sync):
     show(sync, builder.mine_notes(1))
     assert [reasons(sync.on_tick(now)) for now in (20.0, 60.0, 140.0)] == [[], [], ["stalled"]]
+
+
+@pytest.mark.parametrize(
+    "key, is_missing", [(PRODUCER, True), (STRANGER, False)], ids=["producer", "stranger"]
+)
+def test_only_a_known_producers_header_counts_as_a_missing_block(builder, rules, key, is_missing):
+    first, *own = builder.mine_notes(3)
+    sync = Synchronizer(chain_with(builder.genesis, [first, *own]), lambda _leaf: None, DEFAULT_LIMITS, rules)
+    stale = builder.mine(parent=first)
+    show(sync, [stale, *strangers_line(builder, stale, 5, key=key, body=own[-1].body)])
+    assert sync.is_behind()
+    assert (sync.missing_block() is not None) == is_missing
 
 
 def test_peer_that_withholds_a_statement_is_dropped_but_not_at_once():
