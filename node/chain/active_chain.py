@@ -44,6 +44,7 @@ from facechain.node.store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY
 from facechain.node.store.record_runs.absence_proof_trees import RunTrees
 from facechain.node.store.record_runs.bloom_filters import RunFilters
 from facechain.node.store.schema import Table
+from facechain.node.sync.known_producers import is_known_producer
 from facechain.node.sync.limits_and_peer_state import PendingCheckpoint
 
 from .chain_state_queries import ChainReading
@@ -275,7 +276,10 @@ class ActiveChain(ChainReading):
         except Temporary:
             with suppress(ConsensusError):  # only an authentic header is evidence of a slow clock
                 self._check_origin(sealed, seal_checked=seal_checked)
-                self.clock_watch.on_future_header(sealed.header, now_ms=now_ms)
+                parent = self.tree.get(sealed.header.previous)
+                is_role_checked = parent is not None and self.tree.is_active(parent)
+                if is_role_checked or is_known_producer(sealed.header.producer, self.tree.tip):
+                    self.clock_watch.on_future_header(sealed.header, now_ms=now_ms)
             raise
         pinned = self.policy.pinned.get(sealed.height, sealed.hash)
         if pinned != sealed.hash:

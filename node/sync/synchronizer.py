@@ -50,6 +50,7 @@ from .body_sync import BodySync
 from .equivocation import Equivocations
 from .header_sync import HeaderSync, ScreenedHeaders
 from .high_bandwidth_peers import HighBandwidthPeers
+from .known_producers import is_known_producer
 from .limits_and_peer_state import (
     DEFAULT_LIMITS,
     ChainPort,
@@ -69,8 +70,6 @@ UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
 Finding these errors requires the chain's state, and an honest peer may announce a block before it has checked
 the block against that state.
 """
-KNOWN_PRODUCER_BLOCKS = 256
-"""The number of newest blocks whose signers are known to be producers without reading the store."""
 
 
 class Synchronizer:
@@ -164,16 +163,14 @@ class Synchronizer:
     def missing_block(self) -> HeaderNode | None:
         """Return a block that this node lacks, and that one of its chain's recent producers has signed, or else None.
 
-        The roles behind a header are unknown until its parent is connected. Unlike `is_behind`, this ignores the
-        headers that anyone could have made up.
+        Unlike `is_behind`, this ignores the headers that anyone could have made up.
         """
         tip, paths = self._chain.tree.tip, self._bodies.paths
         for state in filter(paths.can_follow, self._peers.values()):
             path, goal = paths.path(state), paths.goal(state)
             lowest = () if path is None else islice(path.window(self._limits.window_blocks), 1)
-            producers = {node.producer for node in islice(tip.ancestors(), KNOWN_PRODUCER_BLOCKS)}
             for node in (*(node for node in lowest if node.height > tip.height), goal):
-                if node is not None and (node.producer in producers or not tip.height):
+                if node is not None and is_known_producer(node.producer, tip):
                     return node
         return None
 

@@ -91,7 +91,7 @@ def _texture(seed, size):
 
 @pytest.mark.slow
 def test_trace_of_a_replaced_watermark_does_not_stop_an_edit():
-    old = bytes([1]) * 8
+    old = bytes([2]) * 8
     edit = embed_unchecked(_texture(11, (640, 448)), old)
     edit.paste(_texture(12, (260, 200)), (330, 60))
     assert read_unmoved(picture_of(without_watermark(pixels_of(edit), old)).convert("L")).code == old
