@@ -247,7 +247,7 @@ def test_cut_off_node_says_how_old_its_evidence_is(lab, capsys, reader):
         if is_cut_off:
             lab.node.node.connected.clear()
         for command in commands:
-            text = said(capsys, *command, *ask)
+            text = said(capsys, *command, *ask, code=8 if is_cut_off and command[0] == "audit" else 0)
             assert ("has no peers, so its evidence dates from 2023-11-14 " in text) == is_cut_off, command
         with NodeClient(lab.node.url, network=lab.link.network.hex()) as node:
             assert bool(node.audit(Path("ours/ann/1.png")).cut_off) == is_cut_off
