@@ -73,6 +73,7 @@ async def check_marked(
         records=records,
         content=PrivateContent.of([(NAME, found)]),
         describe=lambda _: NAME,
+        reads_archive=False,  # a service has thousands of archived batches, and this runs for each image
         has_new_images=not is_published and marked.watermark is not None and not marked.is_unchanged,
     )
     with suppress(TimeoutError):

@@ -5,12 +5,11 @@ from __future__ import annotations
 import hashlib
 from itertools import pairwise
 
-from facechain.consensus.base.hashing import tagged_hash
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.errors import ConfigError
+from facechain.media.dataset.seed_text import seed_of_text
 from facechain.media.portraits.codes import latent_batch as latent_batch  # noqa: PLC0414 - every generator uses it
 
-SEED_TEXT_TAG = "facechain/seed-text/v1"
 LEAST_DISTINCT_BYTES = 20
 """A 32-byte seed with fewer distinct bytes counts as not random. Fewer than one in a million random seeds do."""
 
@@ -24,7 +23,7 @@ def parse_seed(text: str) -> bytes:
             return bytes.fromhex(text)
         except ValueError:
             pass
-    return tagged_hash(SEED_TEXT_TAG, text.encode())
+    return seed_of_text(text)
 
 
 def looks_random(text: str) -> bool:

@@ -45,7 +45,7 @@ _PICKLE: Final = rb"\x80\x02\}q\x00\(?X.\0\0\0"
 _NO_PRIVACY: Final = rb'config(?!.*"unit": "(?:image|identity)")'
 _BATCH: Final = _JSON + rb'(?=[^{]*"format": ?"facechain-batch-\d+")'
 _STAGES: Final = re.compile(_JSON + rb'\s*"format": ?"facechain-stages-\d+"')
-_BATCH_SEED: Final = re.compile(_BATCH + rb'(?![^{]*"random_seed": ?false)[^{]*"seed": ?"([0-9a-f]{64})"')
+_BATCH_SEED: Final = re.compile(_BATCH + rb'[^{]*"seed": ?"([0-9a-f]{64})"')
 _FORMATS: Final = (
     (re.escape(SECRET_START), _SECRET),
     (rb"facechain-training-images-\d+\n", "the list of a run's training images"),

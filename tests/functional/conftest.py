@@ -55,3 +55,9 @@ def silent() -> Iterator[str]:
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
         yield f"http://127.0.0.1:{bound.getsockname()[1]}"
+
+
+@pytest.fixture
+def mixed_folders(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give `submit` its yes in advance, for tests whose folders mix formats and layouts on purpose."""
+    monkeypatch.setenv("FACECHAIN_SUBMIT_YES", "1")

@@ -40,6 +40,9 @@ class Candidate:
     describe: Callable[[int], str]
     """Returns the name of the image at a position in `records`."""
     has_new_images: bool = False
+    """Whether the pixels were made just now, so that no earlier batch can have them."""
+    reads_archive: bool = True
+    """Without it, confirmed batches that have left the outbox are known only through the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
 
     @classmethod
@@ -101,7 +104,7 @@ class Candidate:
 
     def _saved_batches(self) -> Iterator[OutboxBatch]:
         for outbox in self.outboxes:
-            yield from with_archived(outbox)
+            yield from with_archived(outbox) if self.reads_archive else outbox.batches()
             for groups in outbox.root.glob("*/*/groups"):
                 yield from Outbox(groups.parent).batches()
 

@@ -14,9 +14,11 @@ from facechain.client.base.errors import ClientError
 from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.submitting.outbox.seed_uses import generation_of, uses_at_node, uses_in_outbox
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.consensus.statement import seed_commitment
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.media.dataset.seed_text import seed_of_text
 from facechain.system.errors import ExplainedError
 
 from .refusal import Refusal
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 
     from .candidate import Candidate
 
+NUMBERS_TRIED: Final = range(20_000)
 TYPED: Final = "was typed and does not look random"
 PUBLIC: Final = "is already public"
 
@@ -46,7 +49,7 @@ async def check_seed(batch: Candidate) -> Refusal | None:
     stated = generation_of(draft).get("seed_commitment")
     if draft.publication is Publication.PUBLISHED or stated is None or batch.has_new_images:
         return None
-    if await in_thread(_has_typed_seed, draft.folder):
+    if await in_thread(_has_typed_seed, draft.folder, stated):
         return seed_refusal(draft.source, TYPED)
     try:
         commitment = bytes.fromhex(stated)
@@ -64,11 +67,11 @@ async def is_seed_public(client: NodeApi | None, outboxes: Sequence[Outbox], com
     return client is not None and any(use.public for use in await uses_at_node(client, commitment))
 
 
-def _has_typed_seed(folder: Path | None) -> bool:
-    """Return whether a folder from `produce` or `generate` records that its seed is not random."""
+def _has_typed_seed(folder: Path | None, commitment: str) -> bool:
+    """Return whether a batch's seed is not random. If its folder does not record that, small numbers are tried."""
     for name in (BATCH_FILE, STAGE_FILE):
         with suppress(ExplainedError, ClientError, OSError, ValueError):
             content = folder and parse_json(read_produced_file(folder, name, FILE_BYTES_MAX))
-            if isinstance(content, dict) and content.get("random_seed") is False:
-                return True
-    return False
+            if isinstance(content, dict) and "random_seed" in content:
+                return not content["random_seed"]
+    return any(seed_commitment(seed_of_text(str(number))).hex() == commitment for number in NUMBERS_TRIED)

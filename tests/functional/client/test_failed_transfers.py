@@ -138,7 +138,19 @@ def test_node_that_stores_no_image_fails_the_command_and_gets_the_attachments(
 def test_image_that_another_batch_keeps_private_stops_no_other(image_node, capsys, data_dir):
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
     first = write_tree("theirs", {"0.png": FACES["0.png"]})
-    output(capsys, "submit", "--batch", str(first), "--unpublished", "--key", "other", "--wait", "1")
+    output(
+        capsys,
+        "submit",
+        "--batch",
+        str(first),
+        "--unpublished",
+        "--disclose",
+        "previews",
+        "--key",
+        "other",
+        "--wait",
+        "1",
+    )
     objects = output(capsys, *submit(write_tree("ours", FACES), "--wait", "1"))["objects"]
     assert (objects["sent"], objects["failed"], "0.png: not-published" in objects["skipped"]) == (2, 1, True)
 

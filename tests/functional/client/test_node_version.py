@@ -38,7 +38,7 @@ def test_commands_sign_nothing_for_an_older_node(image_node, downgrade, tmp_path
     signed = []
     monkeypatch.setattr(statement_signing, "sign_statement", lambda *arguments, **_: signed.append(arguments))
     for command in (
-        submit(images(tmp_path / "second", start=9), "--unpublished"),
+        submit(images(tmp_path / "second", start=9), "--unpublished", "--disclose", "previews"),
         ("erase", batch, "--key", "sam"),
     ):
         code, message = failure(capsys, *command)

@@ -128,7 +128,9 @@ def test_statement_is_sent_again_if_the_node_has_wrong_pieces(image_node, capsys
 
 def test_thumbnails_arrive_despite_drops(image_node, capsys):
     with SlowLine(image_node.server.port, mean_bytes_between_drops=60_000) as line:
-        receipt = output(capsys, *submit(noise(20, 128), "--api", line.url, "--unpublished"))
+        receipt = output(
+            capsys, *submit(noise(20, 128), "--api", line.url, "--unpublished", "--disclose", "previews")
+        )
     assert line.drops
     assert "transfer_error" not in receipt["objects"]
 
@@ -170,7 +172,11 @@ def test_failed_upload_is_reported_first_and_its_pieces_are_kept(image_node, cap
 
 @pytest.mark.parametrize(
     "method,options",
-    [("put_objects", ()), ("put_references", ("--unpublished",)), ("put_attachments", ("--publish-folder",))],
+    [
+        ("put_objects", ()),
+        ("put_references", ("--unpublished", "--disclose", "previews")),
+        ("put_attachments", ("--publish-folder",)),
+    ],
 )
 def test_submit_and_resume_fail_until_the_files_get_through(image_node, capsys, monkeypatch, method, options):
     for command in (submit(noise(2, 32), "--wait", "1", *options), ["submit", "--resume"]):

@@ -31,7 +31,7 @@ from support.relay import relay
 from support.submitting import produced, serve
 from support.sync_log import SyncLog
 
-pytestmark = pytest.mark.usefixtures("image_node")
+pytestmark = pytest.mark.usefixtures("image_node", "mixed_folders")
 
 FACES = {"ann/1.jpg": image(1, kind="JPEG"), "ann/2.png": image(2), "bob/1.png": image(3)}
 SET = FACES | {

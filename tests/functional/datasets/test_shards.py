@@ -21,6 +21,8 @@ from support.folder_trees import download_zip, image, read_tree, write_tree, zip
 from support.portrait_batches import checkpoint
 from support.smuggling import as_parquet, tarred
 
+pytestmark = pytest.mark.usefixtures("mixed_folders")
+
 FACES = [image(number, kind="JPEG" if number % 2 else "PNG") for number in range(6)]
 SUBMIT = ("submit", "--batch", "ours", "--publish-folder", "--key", "sam", "--wait", "1")
 RECORD_IO = bytes.fromhex("0a23d7ce") + bytes(28) + image(9, kind="JPEG")

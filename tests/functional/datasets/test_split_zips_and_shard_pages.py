@@ -9,7 +9,7 @@ from facechain.cli.main import run
 from support.commands import output
 from support.folder_trees import image, write_tree, zipped
 
-pytestmark = pytest.mark.usefixtures("image_node")
+pytestmark = pytest.mark.usefixtures("image_node", "mixed_folders")
 
 WHOLE = zipped({f"{number}.png": image(number) for number in range(4)})
 SPLIT = {"a.z01": b"PK\x07\x08" + WHOLE[:900], "a.zip": WHOLE[900:-18] + b"\x01\x00\x01\x00" + WHOLE[-14:]}

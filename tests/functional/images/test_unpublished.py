@@ -2,6 +2,8 @@
 
 import io
 import json
+import re
+from pathlib import Path
 
 import pytest
 from PIL import Image
@@ -75,7 +77,9 @@ async def test_every_node_finds_a_copy_and_the_authors_own_confirms_it(tmp_path)
         live_node(tmp_path / "other", authors.genesis, peers=[own]) as other,
         AsyncNodeClient(f"http://{own.addresses.api}", token=TOKEN) as client,
     ):
-        receipt = await client.submit([original.data], key=SUBMITTER, unpublished=True, model="sdxl")
+        receipt = await client.submit(
+            [original.data], key=SUBMITTER, unpublished=True, model="sdxl", keep_references=True
+        )
         assert (receipt.objects["sent"], receipt.objects["references"]) == (0, 1)
         pool = own.node.pool
         await authors.mine(own, *(pool.get_by_id(item.id) for item in (*receipt.stages, *receipt.parts)))
@@ -105,7 +109,7 @@ def submit(capsys, path, *options):
     return output(capsys, "submit", "--batch", str(path), "--key", "sam", *options)
 
 
-def test_submit_warns_before_it_publishes_prompts_and_positions(tmp_path, image_node, capsys):
+def test_submit_names_the_files_with_prompts_and_positions(tmp_path, image_node, capsys):
     folder, text, exif = tmp_path / "images", PngInfo(), Image.Exif()
     folder.mkdir()
     text.add_text("parameters", "a cat\nSteps: 20, Sampler: Euler a, CFG scale: 7, Seed: 1")
@@ -119,24 +123,11 @@ def test_submit_warns_before_it_publishes_prompts_and_positions(tmp_path, image_
     opened(make_picture(3)).save(folder / "xmp.webp", xmp=packet)
     opened(make_picture(4)).save(folder / "clean.jpg", comment="a caption")
 
-    assert run(["submit", "--batch", str(folder), "--dry-run"]) == 0
-    lines = capsys.readouterr().err.splitlines()
-    named = {
-        what: [
-            file.name
-            for file in sorted(folder.iterdir())
-            if any(what in line and file.name in line for line in lines)
-        ]
-        for what in ("prompts", "GPS positions")
-    }
-    assert named == {"prompts": ["prompt.png"], "GPS positions": ["exif.jpg", "xmp.webp"]}
-    assert submit(capsys, folder, "--unpublished")["warnings"] == []
-    published = submit(capsys, folder)
-    assert (len(published["warnings"]), published["resubmission"], published["objects"]["sent"]) == (
-        2,
-        False,
-        4,
-    )
+    assert run(["submit", "--batch", str(folder), "--dry-run"]) == 5
+    found = re.findall(r"(prompts|positions)[a-z ]*\((.*?)\)", " ".join(capsys.readouterr().err.split()))
+    named = {what: sorted(Path(name).name for name in names.split(", ")) for what, names in found}
+    assert named == {"prompts": ["prompt.png"], "positions": ["exif.jpg", "xmp.webp"]}
+    assert submit(capsys, folder, "--yes", "--disclose", "prompts,metadata")["objects"]["sent"] == 4
 
 
 @pytest.mark.parametrize("choice", ["--unpublished", "--private", "--encrypt"])

@@ -136,7 +136,7 @@ def test_an_image_with_the_watermark_of_a_composite_is_not_called_its_source(ima
     with marker(marking=MarkOptions(source_type=SourceType.COMPOSITE)) as mark:
         marked = mark(portrait_file(3, side=256), watermark_code(bytes(32), 0), seed=bytes(32))
     (tmp_path / "retouched.png").write_bytes(marked)
-    output(capsys, *submit(tmp_path / "retouched.png", "--unpublished"))
+    output(capsys, *submit(tmp_path / "retouched.png", "--unpublished", "--disclose", "previews"))
     picture_of(decode_image(marked)).save(tmp_path / "copy.jpg", quality=90)
     assert run(["audit", str(tmp_path / "copy.jpg")]) == 2
     text = " ".join(report(capsys).split())

@@ -199,7 +199,7 @@ def test_an_erasure_is_not_repeated_on_another_network(folder, other_branch, dat
 def test_a_resumed_upload_leaves_out_what_was_erased_from_elsewhere(
     image_node, data_dir, tmp_path, capsys, *, monkeypatch, situation
 ):
-    options = ["--unpublished"] if situation == "unpublished" else []
+    options = ["--unpublished", "--disclose", "previews"] if situation == "unpublished" else []
     output(capsys, *submit(images(tmp_path / "images"), "--wait", "1", *options))
     for path in (*data_dir.glob("outbox/groups/*/receipt.json"), *stored(tmp_path / "objects")):
         path.unlink()

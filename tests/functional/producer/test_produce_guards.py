@@ -87,17 +87,13 @@ def test_added_images_are_reproduced_from_the_chain(capsys):
     ]
 
 
-def test_submit_warns_of_a_typed_seed_in_a_private_batch(capsys):
-    output(capsys, *OWN, "--seed", "readme", "--out", "batch", "--no-submit")
-    submit = ("submit", "--batch", "batch", *SEND)
-    assert output(capsys, *submit, "--dry-run")["warnings"] == []
-    assert "since the seed of batch was chosen" in output(capsys, *submit, "--private")["warnings"][0]
+def test_a_small_number_is_refused_as_a_private_seed_even_if_the_folder_does_not_say_so(capsys):
+    output(capsys, *OWN, "--seed", "2026", "--out", "batch", "--no-submit")
     as_in_0_5_0 = json.loads(Path("batch/batch.json").read_text())
     del as_in_0_5_0["random_seed"]
     Path("batch/batch.json").write_text(json.dumps(as_in_0_5_0))
-    assert (
-        "if the seed of batch was chosen" in output(capsys, *submit, "--encrypt", "--dry-run")["warnings"][0]
-    )
+    assert run(["submit", "--batch", "batch", *SEND, "--encrypt"]) == 5
+    assert "--disclose seed" in capsys.readouterr().err
 
 
 def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys):
@@ -156,7 +152,7 @@ def test_a_sample_does_not_publish_a_private_seed_until_its_file_is_removed(
     assert "private batch has this seed" in refusal(capsys, *make, "--out", "again", "--no-submit")
     assert ("/v1/seeds/" in str(asked), seed in str(asked)) == (True, False)
     Path(re.search(r"first remove\s+(\S+\.seed)", advice)[1]).unlink()
-    assert output(capsys, *submit)["link"]
+    assert output(capsys, *submit, "--disclose", "withheld")["link"]
 
 
 def test_all_people_of_a_private_batch_may_be_published_and_then_any_sample(data_dir, capsys):
@@ -164,7 +160,7 @@ def test_all_people_of_a_private_batch_may_be_published_and_then_any_sample(data
     make += ("--seed", output(capsys, *make, "--count", "3", "--private", "--out", "private")["seed"])
     assert "with --count 3" in refusal(capsys, *make, "--out", "few")
     assert "--count" not in refusal(capsys, *make, "--count", "3", "--with", "age=70+", "--out", "others")
-    output(capsys, *make, "--count", "3", "--out", "all")
+    output(capsys, *make, "--count", "3", "--out", "all", "--disclose", "withheld")
     shutil.rmtree(data_dir / "outbox")
     assert output(capsys, *make, "--out", "few")["link"]
 
@@ -181,11 +177,6 @@ def test_other_people_of_an_unsubmitted_private_batchs_passphrase_are_refused(ca
     output(capsys, *make, "--private", "--out", "private")
     assert "private batch has this seed" in refusal(capsys, *make, "--with", "age=70+", "--out", "others")
     assert output(capsys, *make, "--out", "same")["images"]
-
-
-def test_a_typed_seed_is_no_secret(capsys):
-    output(capsys, *OWN, "--seed", "7", "--count", "4", "--private", "--out", "private")
-    assert output(capsys, *OWN, "--seed", "7", "--out", "public")["link"]
 
 
 @pytest.mark.parametrize("produced, submitted", [(("--private",), ()), ((), ("--encrypt",)), ((), ())])

@@ -31,7 +31,7 @@ def refused_at_a_terminal(command, monkeypatch):
         return run(command.split()) != 0
 
 
-def test_a_person_is_asked_a_script_is_warned_and_readers_are_told(tmp_path, monkeypatch, capsys):
+def test_a_person_is_asked_a_script_says_yes_and_readers_are_told(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
     write_faces(Path("set"), crops()[:4])
@@ -42,7 +42,7 @@ def test_a_person_is_asked_a_script_is_warned_and_readers_are_told(tmp_path, mon
     assert "Sign the batch" in said
     assert not Path("batch").exists()
 
-    assert run(f"{PRODUCE} --json".split()) == 0
+    assert run(f"{PRODUCE} --json --yes".split()) == 0
     printed = capsys.readouterr()
     result = json.loads(printed.out)
     assert printed.err.count("unreliable") == 1

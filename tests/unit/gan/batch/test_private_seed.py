@@ -1,4 +1,4 @@
-"""Anyone can test guesses of a private batch's seed, so a seed that is not random gets a warning."""
+"""Anyone can test guesses of a private batch's seed, so its folder records whether the seed is random."""
 
 import hashlib
 import json

@@ -13,6 +13,9 @@ from PIL import Image, ImageCms, PngImagePlugin, features
 from facechain.media.anonymization import anonymize_image
 from facechain.media.anonymization.strip_metadata import PROFILE_UNUSABLE, REDUCED
 from facechain.media.formats.identification import format_of
+from facechain.media.marks.origin_label import PROPERTY
+from facechain.media.metadata.blocks import find_packets
+from facechain.media.metadata.xmp import properties
 from facechain.media.pixels.limits import ImageRejected
 from support.image_files import png_of
 from support.photographs import DETECTOR, SKIN, file_of, opened, scene
@@ -60,7 +63,8 @@ def test_only_the_pixels_around_the_face_pass_into_the_result(form):
     assert SECRET.encode() not in done.data
     assert done.data.count(b"\xff\xd8\xff\xe0") == (form in {"JPEG", "MPO"})
     result = opened(done.data)
-    assert not result.info.keys() & {"exif", "xmp", "comment", "icc_profile", "mp", "Author"}
+    assert not result.info.keys() & {"exif", "comment", "icc_profile", "mp", "Author"}
+    assert {item.name for packet in find_packets(done.data) for item in properties(packet)} <= {PROPERTY}
     assert np.abs(shown(done.data) - PHOTO)[:, :60].mean() < 4
     assert np.abs(shown(done.data) - PHOTO)[65:105, 95:130].mean() > 10
 
