@@ -32,7 +32,7 @@ yes_option = click.option(
     "--yes",
     "-y",
     is_flag=True,
-    help="Answer yes to questions. Without a terminal, the answer is otherwise no.",
+    "--yes", "-y", is_flag=True, help="Answer yes to all questions."
 )
 
 

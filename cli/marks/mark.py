@@ -54,7 +54,7 @@ if TYPE_CHECKING:
             "--trustmark-models",
             "--api",
         ],
-        "Signing": ["--certificate", "--certificate-key", "--sign-command", "--time-stamp"],
+        "Signing": ["--certificate", "--certificate-key", "--sign-command", "--time-stamp", "--yes"],
     },
     epilog=examples(
         "facechain mark face.png --out marked/",

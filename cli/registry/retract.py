@@ -92,8 +92,8 @@ def retract(
     reason, and nodes stop serving the file. To delete a file but keep its registration valid, use `facechain
     erase`.
 
-    Later batches with these images lose them too. The command lists any by the same author, and asks first. A script
-    must then pass --yes, and always needs --key. The exit code is 5 if an older batch keeps one of the images valid.
+    Later batches with these images lose them too. The command lists any by the same author, and asks first.
+    Scripts need --key, and then --yes. The exit code is 5 if an older batch keeps one of the images valid.
     """
     from facechain.client.submitting.removals.retraction import send_retractions
 

@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from facechain.media.errors import CertificateError, MarkError
+    from facechain.media.errors import CertificateError, CropsRefusedError, MarkError
 
     from .generator_model import Model
     from .manifest_builder import Origin
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = (
     "CertificateError",
+    "CropsRefusedError",
     "MarkError",
     "MarkOptions",
     "Model",
@@ -29,6 +30,7 @@ __all__ = (
 
 _MODULES: Final = {
     "CertificateError": ".errors",
+    "CropsRefusedError": ".errors",
     "MarkError": ".errors",
     "MarkOptions": "marker",
     "Model": "generator_model",
