@@ -28,12 +28,7 @@ def confirm(question: str) -> bool:
     )
 
 
-yes_option = click.option(
-    "--yes",
-    "-y",
-    is_flag=True,
-    "--yes", "-y", is_flag=True, help="Answer yes to all questions."
-)
+yes_option = click.option("--yes", "-y", is_flag=True, help="Answer yes to all questions.")
 
 
 def require_yes(question: str, *, is_waived: bool, undone: str = "changed") -> None:
