@@ -127,7 +127,7 @@ class AblationOptions:
 
 def rules_of_study(out: Path) -> ReadingRules:
     """Return the rules by which to read the data of the study in `out`. One that has begun keeps those of its runs."""
-    return min(filter(None, map(recorded_rules, out.glob("*/"))), default=LATEST_RULES)
+    return min(filter(None, map(recorded_rules, out.glob("*/"))), default=LATEST_RULES).inherited()
 
 
 def run_trainings(

@@ -1,21 +1,15 @@
 """The options for sorting faces into clusters, which `produce` and `cluster` share."""
 
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
-from click.core import ParameterSource
 
 from .options import add_options, bundle_options, file_option
-from .output import say_detail
 
 if TYPE_CHECKING:
     from facechain.gan.clusters.clustering import ClusteringOptions
-
-ALONE_SHARE: Final = 0.1
-"""The default number of clusters gets a warning if it leaves at least this share of the images alone."""
 
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -25,9 +19,9 @@ def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--clusters",
             type=click.IntRange(0),
-            default=125,
-            help="Number of clusters. Use 0 to choose the number from the data. The default is reduced if there "
-            "are fewer images than clusters.",
+            default=None,
+            help="Number of clusters. Use 0 to choose the number from the data. [default: one for every 8 images, "
+            "up to 125]",
         ),
         click.option(
             "--cluster-by",
@@ -73,7 +67,7 @@ def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
 
 def _clustering(
     *,
-    clusters: int,
+    clusters: int | None,
     cluster_by: str | None,
     framing: str | None,
     detector: Path | None,
@@ -94,36 +88,3 @@ def _clustering(
         small=SmallClusters(small_clusters),
         backend=KMeansBackend(cluster_backend),
     )
-
-
-def fit_default_clusters(options: "ClusteringOptions", count: int) -> "ClusteringOptions":
-    """Lower the number of clusters and say so, if the user gave none and the default exceeds `count` images."""
-    if not _is_default() or count >= options.clusters:
-        return options
-    clusters = _clusters_for(count)
-    say_detail(
-        f"using --clusters {clusters}, because the default of {options.clusters} is more than the number of images"
-    )
-    return replace(options, clusters=clusters)
-
-
-def alone_warning(sizes: Sequence[int]) -> str | None:
-    """Return a warning if the default number of clusters gave these sizes, and left many images on their own."""
-    count, alone = sum(sizes), sizes.count(1)
-    suggested = _clusters_for(count)
-    if not _is_default() or alone < ALONE_SHARE * count or suggested >= len(sizes):
-        return None
-    return (
-        f"with the default number of clusters, {alone:,} of the {count:,} images are alone in their cluster. "
-        f"To group them, use --clusters {suggested}"
-    )
-
-
-def _is_default() -> bool:
-    return click.get_current_context().get_parameter_source("clusters") is ParameterSource.DEFAULT
-
-
-def _clusters_for(count: int) -> int:
-    from facechain.gan.clusters.kmeans import LEAST_POINTS_PER_CLUSTER
-
-    return max(1, count // LEAST_POINTS_PER_CLUSTER)

@@ -23,6 +23,8 @@ def training_lines(run: TrainingRun, result: RunResult, distances: Mapping[str, 
     if not result.finished:
         planned = counted(run.trainer.last_step * run.config.batch, "image")
         headline = f"STOPPED: {run.config.preset}, after {result.images_seen:,} of {planned}"
+    elif run.is_cut_short_by_budget:
+        headline += f" of the planned {run.config.total_images:,}, because the privacy budget is spent"
     processes = f", {run.group.size} processes" if run.group.size > 1 else ""
     rows = [
         ("generator", result.generator),

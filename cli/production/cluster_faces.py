@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from facechain.cli.common.clustering_options import alone_warning, clustering_options, fit_default_clusters
+from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.generator_options import report_ingest_statistics
 from facechain.cli.common.options import LongNameOption, examples, folder_option, json_option, path_option
 from facechain.cli.common.output import emit, say_warning
@@ -98,12 +98,10 @@ def cluster(
     faces = stored.faces
     if any(is_framed_as_portrait(dict(stage.details)) for stage in before):
         clustering = clustering.for_portraits()
-    options = fit_default_clusters(replace(clustering, components=components), len(faces))
+    options = replace(clustering, components=components).for_count(len(faces))
     with progress_bar(len(faces), "cluster") as advance:
         result = stored.cluster(options, seed=parse_seed(seed), advance=advance)
     _warn_of_missing_faces(result.without_face, len(faces))
-    if warning := alone_warning(result.sizes.tolist()):
-        say_warning(warning)
     previews = stored.previews(shown_images(result))
     digest = write_clustering(result, faces.names, previews, out)
     if umap:

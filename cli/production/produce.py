@@ -8,14 +8,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.clustering_options import alone_warning
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info
 from facechain.cli.common.options import (
     Wait,
     examples,
 )
-from facechain.cli.common.output import say_warning
 from facechain.cli.common.stop_signals import until_stopped
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
@@ -118,9 +116,6 @@ def produce(
         write_predecessor(out, predecessor)
         say_seed_file(producer, batch)
         sizes = cluster_sizes(out)
-        if warning := alone_warning(sizes):
-            say_warning(warning)
-            warnings.append(warning)
         if submit and key:
             # The folder records whether the batch is private.
             request = replace(batch_options.request(key, wait), images=out, private=False)

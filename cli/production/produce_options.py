@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
-from facechain.cli.common.clustering_options import clustering_options, fit_default_clusters
+from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.declared_model_options import model_options
 from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options, is_given
 from facechain.cli.common.generator_options import batch_seed, seed_option
@@ -242,7 +242,6 @@ class ProducerOptions:
             names_folder=data_dir.names,
             submitted_uses=partial(uses_before_producing, data_dir, api),
             find_submitted=partial(draft_of_folder, outbox),
-            fit_clusters=fit_default_clusters,
             on_message=say,
         )
 

@@ -7,13 +7,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.cli.common.clustering_options import alone_warning
 from facechain.cli.common.durations import duration_seconds
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.options import Wait, add_options, bundle_options
@@ -223,7 +222,6 @@ def run_rounds(
         on_message=_log,
         on_warning=partial(_log, is_warning=True),
         notes_seed_use=False,
-        fit_clusters=cache(producer.settings.fit_clusters),  # it prints a note
     )
     node = ProducerNode(
         producer=replace(producer, settings=settings),
@@ -247,11 +245,7 @@ def run_rounds(
             on_deleted=partial(target.ask, pruner.prune),
         )
     notify_ready()
-    has_warned = False
     for finished in node.run():
-        if not has_warned and (warning := alone_warning(finished.cluster_sizes)):
-            settings.warn(warning)
-            has_warned = True
         with suppress(OSError):  # the log may be on a disk that is full
             _print_round(finished, as_json=as_json, verbose=verbose)
     _log(f"finished: {out} has reached --batches {schedule.batches}. Raise that number to make more batches")

@@ -522,10 +522,8 @@ def _report_ignored_options(
 ) -> None:
     """Tell the user which command-line options have no effect, because the resumed training keeps its saved settings.
 
-    In distributed training, only the first process prints this.
+    In distributed training, only the first process prints this. Options that ask for other privacy are refused.
     """
-    if int(os.environ.get("RANK", "0")):
-        return
     context = click.get_current_context()
     given: dict[str, object] = {
         f"--{name.replace('_', '-')}": context.params[name]
@@ -534,8 +532,9 @@ def _report_ignored_options(
     }
     if weights is not None:
         given["--from"] = weights.sha256
+    own.check_privacy_options(given, assignments)
     overruled = own.overruled(given, assignments)
-    if overruled:
+    if overruled and not int(os.environ.get("RANK", "0")):
         say(f"the run continues with its own settings and ignores {', '.join(overruled)}")
 
 
@@ -545,6 +544,7 @@ def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
         "preset": run.config.preset,
         "images_seen": result.images_seen,
         "finished": result.finished,
+        "ended_by_budget": result.finished and run.is_cut_short_by_budget,
         "images_per_second": round(result.images_per_second, 1),
         "device": run.trainer.device.name,
         "processes": run.group.size,

@@ -50,6 +50,7 @@ WITHHELD: Final = "withheld"
 """Stands in for the digest of a private run's data if no commitment to it is known."""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
+COUNTS: Final = "the counts of images and people"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
 
 NOT_ESTABLISHED: Final = (

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from facechain.consensus.audit.model_terms import authors_terms
 from facechain.consensus.statement import seed_commitment
-from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
+from facechain.gan.clusters.clustering import DEFAULT_CLUSTERS, ClusteringOptions, SmallClusters
 from facechain.gan.clusters.image_features import ClusterBy
 from facechain.gan.clusters.kmeans import KMeansBackend
 from facechain.gan.data.face_framing import FaceFraming
@@ -95,6 +95,15 @@ class BatchDescription:
             return self
         began = stopped.reference
         return replace(self, reference=replace(self.reference, rules=began.rules, version=began.version))
+
+    def with_clusters(self, clusters: int | None) -> Self:
+        """Use this number of clusters, unless one was asked for."""
+        options = self.options
+        if options.clustering.clusters is not None:
+            return self
+        return replace(
+            self, options=replace(options, clustering=replace(options.clustering, clusters=clusters))
+        )
 
     def with_fitted_micro_batch(self, stopped: BatchDescription | None) -> Self:
         """Lower the micro-batch to the size of a small batch of portraits, so that no image is generated in vain.
@@ -263,6 +272,10 @@ def _options_from_json(saved: Mapping[str, Any], seed: bytes) -> ProduceOptions:
     clustering |= {
         name: kind(clustering[name]) for name, kind in kinds.items() if clustering[name] is not None
     }
+    if (
+        clustering["clusters"] == DEFAULT_CLUSTERS > saved["count"]
+    ):  # a stored run may name the default like this
+        clustering["clusters"] = None
     values["clustering"] = ClusteringOptions(**clustering)
     values["portraits"] = saved["portraits"] and PortraitOptions.from_details(saved["portraits"])
     return ProduceOptions(**values, seed=seed)

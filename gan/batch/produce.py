@@ -248,7 +248,7 @@ class BatchJob:
         make_folders(out.parent)
 
     def _fit_clusters(self, count: int) -> None:
-        clustering = self.settings.fit_clusters(self.options.clustering, count)
+        clustering = self.options.clustering.for_count(count)
         clustering.check_count(count)
         self.options = replace(self.options, clustering=clustering)
 

@@ -13,12 +13,13 @@ from __future__ import annotations
 import secrets
 import shutil
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Self
 
 from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.gan.clusters.clustering import DEFAULT_CLUSTERS
 from facechain.gan.errors import (
     CheckpointError,
     ConfigError,
@@ -32,9 +33,10 @@ from facechain.gan.errors import (
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.existing_images.private_names import keep_names
 from facechain.gan.faces.image_workers import open_workers
-from facechain.gan.filtering.build_release_filter import FIRST_VERSION, CalibratedFilter, ReferenceFaces
+from facechain.gan.filtering.build_release_filter import CalibratedFilter, ReferenceFaces
 from facechain.gan.filtering.filter_framing import check_framing
 from facechain.gan.filtering.recognizer_filter import no_face_warning
+from facechain.gan.filtering.release_filter import TooFewFacesError
 from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.layout import BATCH_FILE
@@ -142,27 +144,45 @@ class BatchProducer:
         if not unfinished_folder(out).exists() and not is_damaged(out):
             check_new(out)
         with open_run(out) as run:
-            producer = self._with_rules(
-                self.description.with_filter_rules_of(stopped_description(out)).reference
-            )
-            yield producer._complete_with_any_filter(run, on_progress)  # noqa: SLF001 - an instance of this class
+            stopped = stopped_description(out)
+            clusters = None if stopped is None else stopped.options.clustering.clusters
+            producer = self._with_rules(self.description.with_filter_rules_of(stopped).reference)
+            yield producer._with_clusters(clusters)._complete_or_repair(run, on_progress)  # noqa: SLF001 - an instance of this class
 
-    def _complete_with_any_filter(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
-        """Complete the run. If a repair gives another batch or none, try each older version of the release filter in turn.
+    def _complete_or_repair(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
+        """Complete the run. If a repair gives another batch or none, try the rules of earlier releases in turn.
 
-        A finished folder does not record its filter's version.
+        A finished folder does not record its filter's version, nor which of its options were defaults.
         """
-        try:
-            return self._complete(run, on_progress)
-        except (CannotRepair, FilterError, TooFewImagesError):  # a stricter filter may leave too few images
-            reference = self.description.reference
-            if reference is None or reference.version == FIRST_VERSION:
-                raise
-            if run.is_written or not is_damaged(run.out):
-                raise
-        run.clear()  # a stopped attempt at this repair would be taken for another batch
-        older = self._with_rules(replace(reference, version=reference.version - 1))
-        return older._complete_with_any_filter(run, on_progress)  # noqa: SLF001 - an instance of this class
+        producer, earlier = self, self._earlier_producers()
+        while True:
+            try:
+                return producer._complete(run, on_progress)
+            except (
+                CannotRepair,
+                FilterError,
+                TooFewImagesError,
+            ):  # a stricter filter may leave too few images
+                if run.is_written or not is_damaged(run.out) or (older := next(earlier, None)) is None:
+                    raise
+            run.clear()  # a stopped attempt at this repair would be taken for another batch
+            producer = older
+
+    def _earlier_producers(self) -> Iterator[Self]:
+        """Yield this producer with each earlier release filter, and with the earlier default number of clusters."""
+        reference, options = self.description.reference, self.description.options
+        had_more = options.clustering.for_count(options.count).clusters != DEFAULT_CLUSTERS <= options.count
+        tries_more = had_more and options.clustering.clusters is None
+        if tries_more:
+            yield self._with_clusters(DEFAULT_CLUSTERS)
+        for earlier in () if reference is None else reference.earlier_forms():
+            with suppress(TooFewFacesError):
+                yield (producer := self._with_rules(earlier))
+                if tries_more:
+                    yield producer._with_clusters(DEFAULT_CLUSTERS)  # noqa: SLF001 - an instance of this class
+
+    def _with_clusters(self, clusters: int | None) -> Self:
+        return replace(self, description=self.description.with_clusters(clusters))
 
     def _with_rules(self, reference: ReferenceFaces | None) -> Self:
         """Return this producer with its filter opened by the rules and the version of `reference`."""

@@ -10,15 +10,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from facechain.gan.clusters.clustering import ClusteringOptions
 from facechain.media.dataset.seed_store import SeedUse
 from facechain.media.watermark.interface import Watermarks
 
 from .damaged_folder import Submitted
 from .imagestore import ImageStore
-
-FitClusters = Callable[[ClusteringOptions, int], ClusteringOptions]
-"""A function that returns the clustering options to use for a given number of images."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,8 +39,6 @@ class ProducerSettings:
     """Returns the batches that were submitted from the seed with this commitment."""
     find_submitted: Callable[[Path], Submitted | None] = lambda _: None
     """Looks up a batch folder in the outbox, so that it can be repaired even if `batch.json` is lost."""
-    fit_clusters: FitClusters = lambda options, _: options
-    """May lower the number of clusters, once the number of images is known."""
     on_message: Callable[[str], object] = lambda _: None
     """Receives notes for the user, and also the warnings if there is no `on_warning`. None of them has a seed."""
     on_warning: Callable[[str], object] | None = None

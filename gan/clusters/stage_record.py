@@ -41,7 +41,7 @@ def clustering_record(
         ),
         "components": clustering.basis.shape[0],
         "variance_kept": clustering.explained,
-        "clusters_asked": options.clusters,
+        "clusters_asked": options.for_count(len(clustering.labels)).clusters,
         "clusters": len(sizes),
         "k_min_cluster_size": options.k_min_cluster_size,
         "small_clusters": options.small,

@@ -30,7 +30,7 @@ def read_identity_list(file: File, rules: ReadingRules) -> dict[str, str]:
         DatasetError: the list is too large, or its text is malformed or in an unknown encoding.
     """
     lines = read_text(file, MAX_LIST_BYTES).splitlines()
-    if rules is ReadingRules.FIRST:
+    if rules.lists_as_first:
         return {
             pair[1]: f"celeba_{pair[2]}" for line in lines if (pair := _PLAIN_LINE.fullmatch(line.strip()))
         }

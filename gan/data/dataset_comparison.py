@@ -25,14 +25,16 @@ IGNORED_DATASET_KEYS: Final = frozenset({FILES, "source"})
 def as_run_read(faces: FaceSet, run: Path) -> FaceSet:
     """Return `faces` as the training run in the folder `run` read them, which may have been by earlier rules.
 
-    The files are read again only if the later rules have found other images or other people.
+    The files are read again only if the later rules have found other images, pixels or people.
     """
     rules = recorded_rules(run) or faces.rules
     if rules is faces.rules:
         return faces
     known = read_document(run / DATASET_FILE) or {}
     found = faces.digest, len(set(faces.identities) - {""})
-    if faces.path is None or found == (known["digest"], known.get("identities")):
+    has_other_pixels = faces.census.transparent and rules.fills_transparency != faces.rules.fills_transparency
+    is_same = found == (known["digest"], known.get("identities")) and not has_other_pixels
+    if faces.path is None or (is_same and not rules.joins_copies):
         return replace(faces, rules=rules)
     return open_dataset(faces.path, resolution=faces.resolution, rules=rules)
 

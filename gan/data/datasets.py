@@ -26,6 +26,7 @@ from .identities import IdentityResolver, PeopleRule, PeopleSource, folder_of, n
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
 from .reading_rules import LATEST_RULES, ReadingRules
+from .twin_images import group_leaders, twin_pairs
 
 IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"
@@ -51,6 +52,8 @@ class FaceSet:
         path: the folder or archive from which the files can be read again, if there is one.
         file_hashes: the SHA-256 of every image file that was read, by its name. A subset keeps them all.
         rules: the rules by which the files were chosen and the people were named.
+        twins: the names of images that are re-saved or mirrored copies of each other. A subset keeps them all.
+        held_out_with: maps a person, or an unnamed image, to the one whose side of the split it shares for a twin's sake.
     """
 
     images: Pixels
@@ -66,6 +69,8 @@ class FaceSet:
     path: Path | None = field(default=None, compare=False)
     file_hashes: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
     rules: ReadingRules = field(default=LATEST_RULES, compare=False)
+    twins: tuple[tuple[str, str], ...] = field(default=(), compare=False, repr=False)
+    held_out_with: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -91,7 +96,16 @@ class FaceSet:
         outdated = people_remarks(self.identities, self.people_source)
         remarks = [line for line in self.census.remarks if line not in outdated]
         census = replace(self.census, remarks=remarks + people_remarks(identities, source))
-        return replace(faces, identities=identities, people_source=source, census=census)
+        named = replace(faces, identities=identities, people_source=source, census=census)
+        if rule is not PeopleRule.TABLES_OR_FOLDERS:  # in a private run, no file may move another one
+            return replace(named, twins=(), held_out_with={})
+        return named if identities == self.identities else named.with_twins(self.twins)
+
+    def with_twins(self, twins: tuple[tuple[str, str], ...]) -> FaceSet:
+        """Return this data set with the people of each pair of `twins` on one side of any split."""
+        keys = {name: who or name for name, who in zip(self.names, self.identities, strict=True)}
+        pairs = ((keys.get(first, first), keys.get(second, second)) for first, second in twins)
+        return replace(self, twins=twins, held_out_with=group_leaders(pairs))
 
     def _file_by_file(self, rule: PeopleRule) -> FaceSet:
         """Return the data set for differentially private training, in which one file affects at most one image.
@@ -190,11 +204,11 @@ def open_dataset(
         raise DatasetError(f"data set not found: {path}", advice="specify a folder or a zip archive")
     census = IngestStatistics()
     people = IdentityResolver(census, rules)
-    intake = ImageLoader(resolution=resolution, census=census, cut=cut, progress=progress)
+    intake = ImageLoader(resolution=resolution, census=census, rules=rules, cut=cut, progress=progress)
     for file in list_files(path, census, rules):
         if skip(file.path) or not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
-    return FaceSet(
+    faces = FaceSet(
         images=intake.frames(path),
         names=tuple(intake.names),
         identities=people.name(intake.paths, intake.copies),
@@ -208,6 +222,9 @@ def open_dataset(
         file_hashes=intake.hashes_by_name,
         rules=rules,
     )
+    pairs = twin_pairs([intake.sketches[name] for name in faces.names]) if intake.sketches else ()
+    twins = group_leaders((faces.names[first], faces.names[second]) for first, second in pairs)
+    return faces.with_twins(tuple(twins.items()))
 
 
 def _source_images(intake: ImageLoader, people: IdentityResolver) -> tuple[SourceImage, ...]:
@@ -225,9 +242,12 @@ def split_by_identity(faces: FaceSet, *, holdout_share: float) -> tuple[FaceSet,
     """Split a data set into (training, held-out) faces so that no person is in both.
 
     About `holdout_share` of the people are held out. A hash of each person's name decides, so the split is
-    the same in every run. An image without an identity counts as a separate person.
+    the same in every run. An image without an identity counts as a separate person. People who share copies of
+    an image stay together.
     """
     keys = [who or name for who, name in zip(faces.identities, faces.names, strict=True)]
+    if faces.rules.joins_copies:
+        keys = [faces.held_out_with.get(key, key) for key in keys]
     held = np.array([_unit_hash(key) < holdout_share for key in keys], dtype=np.bool_)
     return faces.subset(~held), faces.subset(held)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final
 
@@ -18,10 +17,12 @@ from PIL import Image
 from facechain.gan.errors import DatasetError
 from facechain.media.formats.identification import PHOTOGRAPHS, SUFFIXES
 
-from .decode_image import Cut, Pixels, decode_image, fit
+from .decode_image import Cut, Pixels, conversion_of, decode_image, fit
 from .ingest_statistics import COPY, IngestStatistics
 from .list_files import File
+from .reading_rules import LATEST_RULES, ReadingRules
 from .source_duplicates import DuplicateIndex
+from .twin_images import sketch
 
 MAX_IMAGES: Final = 1_000_000
 PROBLEMS_SHOWN: Final = 8
@@ -45,6 +46,7 @@ class ImageLoader:
         once_anywhere: if true, the same image under any path or in any format is a duplicate. If false, a
             duplicate must have the same bytes and the same path, as in an archive next to its unpacked
             folder.
+        rules: the version of the reading rules.
         cut: chooses the square that is used of each image; by default the central one.
         finish: a conversion that is applied to each decoded image.
         progress: called with the number of images so far.
@@ -56,6 +58,7 @@ class ImageLoader:
         resolution: int | None,
         census: IngestStatistics,
         once_anywhere: bool = True,
+        rules: ReadingRules = LATEST_RULES,
         cut: Cut | None = None,
         finish: Callable[[Pixels], Pixels] = lambda pixels: pixels,
         progress: Progress | None = None,
@@ -63,7 +66,11 @@ class ImageLoader:
         self._resolution = resolution
         self._census = census
         self._once_anywhere = once_anywhere
-        self._cut = cut
+        self._cut = cut or fit
+        self._convert = conversion_of(rules)
+        self._takes_sketches = rules.joins_copies and once_anywhere and resolution is not None
+        self.sketches: dict[str, Pixels] = {}
+        """The `sketch` of each image by its name, if the rules join copies."""
         self._finish = finish
         self._progress = progress
         self._frames: list[Pixels] = []
@@ -138,9 +145,19 @@ class ImageLoader:
         if is_copy:
             self._skip_duplicate(file, content)
             return
-        note = partial(self._census.transparent.append, file.path)
+
+        def cut(image: Image.Image, resolution: int | None) -> Pixels:
+            if self._takes_sketches:
+                self.sketches[file.name] = sketch(image)
+            return self._cut(image, resolution)
+
+        def note() -> None:
+            self._census.transparent += 1
+
         frame = self._finish(
-            decode_image(file.path, data, self._resolution, cut=self._cut, on_transparent=note)
+            decode_image(
+                file.path, data, self._resolution, cut=cut, convert=self._convert, on_transparent=note
+            )
         )
         self._check_fits(file.path, frame)
         if self._once_anywhere:

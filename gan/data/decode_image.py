@@ -20,6 +20,7 @@ from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELEN
 
 from facechain.consensus.base.display import size_text
 from facechain.gan.errors import DatasetError
+from facechain.media.pixels.full_depth_frame import flatten
 from facechain.media.pixels.open_image import (
     GREY_16,
     ORIENTATION,
@@ -30,6 +31,8 @@ from facechain.media.pixels.open_image import (
     open_with_pillow,
     to_rgb,
 )
+
+from .reading_rules import ReadingRules
 
 if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile
@@ -75,10 +78,6 @@ SHRINKING: Final = (1, 2, 4, 8)
 STRIP_ROWS: Final = 16
 """A large image is downscaled in horizontal strips, to save memory. Each strip yields this many rows."""
 
-ALPHA_ROWS: Final = 512
-NEARLY_OPAQUE: Final = 250
-"""Resizing and lossy compression leave alpha values just below 255, which hide nothing."""
-
 
 def decode_image(
     name: str,
@@ -91,8 +90,8 @@ def decode_image(
 ) -> Pixels:
     """Decode a file to upright uint8 RGB (H, W, 3). With a resolution, crop its central square and resize it.
 
-    `cut` chooses another square than the central one. `convert` replaces the conversion to RGB, except for a
-    very large image. `on_transparent` is called if the image has transparent areas.
+    `cut` chooses another square than the central one. `convert` is the conversion to RGB, such as `on_white`.
+    `on_transparent` is called if the image can have transparent areas.
 
     Raises:
         DatasetError: the file is not an image, is damaged, or needs too much memory to decode.
@@ -102,7 +101,7 @@ def decode_image(
             warnings.simplefilter("ignore")  # about metadata, mostly
             with open_with_pillow(data) as image:
                 colour = _decode(name, image, resolution, convert)
-                if on_transparent is not None and _has_transparent_areas(image):
+                if on_transparent is not None and image.has_transparency_data:
                     on_transparent()
     except ImageUnreadable as error:
         is_other = error.code == "image-format"
@@ -118,6 +117,21 @@ def decode_image(
             f"{name} cannot be decoded: {error}", advice="remove or repair this file"
         ) from error
     return (cut or fit)(colour, resolution)
+
+
+def on_white(image: Image.Image) -> Image.Image:
+    """Convert an image to RGB as a viewer shows it. Dropping its alpha channel would bring back erased pixels."""
+    if not image.has_transparency_data:
+        return to_rgb(image)
+    if image.mode.startswith(GREY_16):
+        alpha = np.where(np.asarray(image) == image.info["transparency"], 0, 255).astype(np.uint8)
+        return Image.fromarray(flatten(np.dstack([np.asarray(to_rgb(image)), alpha])))
+    return Image.fromarray(flatten(np.asarray(image.convert("RGBA"))))
+
+
+def conversion_of(rules: ReadingRules) -> Convert:
+    """Return the conversion to RGB that a version of the reading rules uses."""
+    return on_white if rules.fills_transparency else to_rgb
 
 
 def fit(picture: Image.Image, resolution: int | None) -> Pixels:
@@ -147,26 +161,11 @@ def _decode(name: str, image: ImageFile, resolution: int | None, convert: Conver
         image.draft("RGB", (image.width // drafted, image.height // drafted))
     factor = _shrink_factor(image.size)
     turn = find_orientation(image)
-    colour = _shrunk(image, factor) if factor > 1 else convert(image)
+    colour = _shrunk(image, factor, convert) if factor > 1 else convert(image)
     return colour if turn is None else colour.transpose(turn)
 
 
-def _has_transparent_areas(image: Image.Image) -> bool:
-    """Return whether any pixel is visibly transparent. It works in strips, to save memory."""
-    if not image.has_transparency_data:
-        return False
-    for top in range(0, image.height, ALPHA_ROWS):
-        strip = image.crop((0, top, image.width, min(image.height, top + ALPHA_ROWS)))
-        if strip.mode.startswith(GREY_16):
-            is_transparent = (np.asarray(strip) == image.info["transparency"]).any()
-        else:
-            is_transparent = np.asarray(strip.convert("RGBA").getchannel("A")).min() < NEARLY_OPAQUE
-        if is_transparent:
-            return True
-    return False
-
-
-def _shrunk(image: Image.Image, factor: int) -> Image.Image:
+def _shrunk(image: Image.Image, factor: int, convert: Convert) -> Image.Image:
     """Return an RGB copy of `image` with its width and height divided by `factor`.
 
     It works in strips to save memory. Pillow cannot shrink palette or 16-bit images directly, and would make
@@ -176,7 +175,7 @@ def _shrunk(image: Image.Image, factor: int) -> Image.Image:
     small = Image.new("RGB", (math.ceil(width / factor), math.ceil(height / factor)))
     for row in range(0, small.height, STRIP_ROWS):
         strip = image.crop((0, row * factor, width, min(height, (row + STRIP_ROWS) * factor)))
-        small.paste(to_rgb(strip).reduce(factor), (0, row))
+        small.paste(convert(strip).reduce(factor), (0, row))
     return ImageChops.invert(small) if is_negative(image) else small  # a strip has no tags
 
 

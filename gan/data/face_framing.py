@@ -26,7 +26,7 @@ from facechain.media.faces.detection.whole_image_as_face import (
 )
 
 from .datasets import FaceSet
-from .decode_image import Cut, Pixels, decode_image, fit
+from .decode_image import Cut, Pixels, conversion_of, decode_image, fit
 from .framing_check import ALIGNED, framing_difference
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
@@ -166,7 +166,9 @@ def _cut_again(path: Path, faces: FaceSet, cut: Cut) -> FaceSet:
     images, rows = faces.images.copy(), {name: row for row, name in enumerate(faces.names)}
     for file in list_files(path, IngestStatistics(), faces.rules):
         if file.name in rows:
-            images[rows.pop(file.name)] = decode_image(file.path, file.read(), faces.resolution, cut=cut)
+            images[rows.pop(file.name)] = decode_image(
+                file.path, file.read(), faces.resolution, cut=cut, convert=conversion_of(faces.rules)
+            )
     if rows:
         raise DatasetError(
             f"{path} changed while it was being read", advice="try again once it has stopped changing"

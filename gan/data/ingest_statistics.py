@@ -38,7 +38,7 @@ class IngestStatistics:
         left_out: number of unused files, by reason.
         remarks: warnings and notes for the user, one sentence each.
         ignored_names: number of rows in label tables whose name is a placeholder or may be incomplete.
-        transparent: the paths of the images that have transparent areas. They are never saved.
+        transparent: number of images that can have transparent areas. It is never saved.
     """
 
     pictures: int = 0
@@ -46,7 +46,7 @@ class IngestStatistics:
     left_out: Counter[str] = field(default_factory=Counter)
     remarks: list[str] = field(default_factory=list)
     ignored_names: int = 0
-    transparent: list[str] = field(default_factory=list)
+    transparent: int = 0
 
     @classmethod
     def of(cls, parts: Sequence[IngestStatistics]) -> IngestStatistics:
@@ -56,7 +56,7 @@ class IngestStatistics:
             ignored_names=sum(part.ignored_names for part in parts),
             tables=sum(part.tables for part in parts),
             left_out=sum((part.left_out for part in parts), Counter()),
-            transparent=[path for part in parts for path in part.transparent],
+            transparent=sum(part.transparent for part in parts),
             remarks=[line for part in parts for line in part.remarks],
         )
 

@@ -81,7 +81,7 @@ def list_files(
     """
     if not (root.is_dir() or zipfile.is_zipfile(root) or _is_cut_zip(root)):
         raise DatasetError(f"{root} is not a data set", advice="specify a folder or a zip archive")
-    skipped = frozenset[str]() if rules is ReadingRules.FIRST else NAS_FOLDER_NAMES
+    skipped = frozenset[str]() if rules.lists_as_first else NAS_FOLDER_NAMES
     on_open = partial(_count_skipped, census)
     yield from map(_file, walk_container(root, on_open=on_open, error=_FileError, skip_folders=skipped))
 

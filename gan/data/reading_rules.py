@@ -1,6 +1,6 @@
-"""Numbers the rules by which a data set's files are chosen and its people are named.
+"""Numbers the rules by which a data set's files are chosen and decoded, and its people are named.
 
-Both decide which images a training run holds out. A run therefore records its rules, and whatever reads the run's
+They decide what a training run learns, and which images it holds out. A run therefore records its rules, and whatever reads the run's
 data later uses them again: the resumed run, its release filter and its reports.
 """
 
@@ -29,6 +29,30 @@ class ReadingRules(IntEnum):
     """The rules of every run that has recorded none."""
     SECOND = 2
     """Skips the recycle bins and snapshots of network drives, and reads CelebA's identity list like any table."""
+    THIRD = 3
+    """Also fills transparent areas with white, and keeps the copies of an image on one side of the split."""
+    FIRST_ON_WHITE = 4
+    SECOND_ON_WHITE = 5
+    """These two fill transparent areas too, for a new run that must keep the split of an older one."""
+
+    @property
+    def lists_as_first(self) -> bool:
+        """Whether the files are chosen, and the people named, as in the first version."""
+        return self in {ReadingRules.FIRST, ReadingRules.FIRST_ON_WHITE}
+
+    @property
+    def fills_transparency(self) -> bool:
+        return self >= ReadingRules.THIRD
+
+    @property
+    def joins_copies(self) -> bool:
+        return self is ReadingRules.THIRD
+
+    def inherited(self) -> ReadingRules:
+        """Return the rules of a new run that holds out the same images as a run with these rules."""
+        if self.fills_transparency:
+            return self
+        return ReadingRules.FIRST_ON_WHITE if self.lists_as_first else ReadingRules.SECOND_ON_WHITE
 
     def stage_facts(self) -> dict[str, object]:
         """Return what a data set's stage says about these rules. The first version is left out, as it always was."""
@@ -50,7 +74,7 @@ class ReadingRules(IntEnum):
             ) from error
 
 
-LATEST_RULES: Final = ReadingRules.SECOND
+LATEST_RULES: Final = ReadingRules.THIRD
 
 
 def recorded_rules(run: Path) -> ReadingRules | None:
@@ -67,9 +91,9 @@ def recorded_rules(run: Path) -> ReadingRules | None:
 def rules_to_train(run: Path, *, resume: bool, parent: Path | None = None) -> ReadingRules:
     """Return the rules for training in the folder `run`: a resumed run's own, and otherwise the latest.
 
-    `parent` is a run, or its model's file, which a new run continues on the same data. Its rules are kept too.
+    `parent` is a run, or its model's file, which a new run continues on the same data. Its split is kept too.
     """
     if resume and (own := recorded_rules(run)):
         return own
     inherited = parent and recorded_rules(parent if parent.is_dir() else parent.parent)
-    return inherited or LATEST_RULES
+    return (inherited or LATEST_RULES).inherited()

@@ -17,7 +17,7 @@ import numpy as np
 from PIL import Image
 
 from facechain.gan.data.datasets import IMAGE_SUFFIXES, Pixels
-from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.decode_image import decode_image, on_white
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.label_tables import LabelTables
@@ -33,8 +33,7 @@ from facechain.media.dataset.layout import (
     is_produced_folder,
 )
 from facechain.media.dataset.table import CLUSTER
-from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
-from facechain.media.pixels.open_image import GREY_16, to_rgb
+from facechain.media.pixels.open_image import to_rgb
 
 from .folder_guards import check_origin, check_stated_origin, is_crop, origin_in
 from .folder_labels import FolderLabels
@@ -203,22 +202,19 @@ class FolderReader:
         return pixels
 
     def _on_white(self, name: str, image: Image.Image) -> Image.Image:
-        """Convert an image to RGB. Dropping its alpha channel would bring back the pixels that were erased with it."""
-        if not image.has_transparency_data:
-            return to_rgb(image)
-        if image.mode.startswith(GREY_16):
-            alpha = np.where(np.asarray(image) == image.info["transparency"], 0, OPAQUE).astype(np.uint8)
-            samples = np.dstack([np.asarray(to_rgb(image)), alpha])
-        else:
-            samples = np.asarray(image.convert("RGBA"))
-        if not self._has_warned and samples[..., 3].min() < OPAQUE:
+        filled = on_white(image)
+        if (
+            not self._has_warned
+            and image.has_transparency_data
+            and filled.tobytes() != to_rgb(image).tobytes()
+        ):
             self._has_warned = True
             _log.warning(
                 "warning: transparent areas are filled with white, starting with %s. To keep the "
                 "transparency, use `facechain submit`",
                 name,
             )
-        return Image.fromarray(flatten(samples))
+        return filled
 
 
 def _is_image(file: File) -> bool:

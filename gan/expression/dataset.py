@@ -139,7 +139,12 @@ def open_faces(
         raise DatasetError(f"data set not found: {path}", advice="specify a folder or a zip archive")
     census = IngestStatistics()
     intake = ImageLoader(
-        resolution=resolution, census=census, once_anywhere=False, finish=to_grey, progress=progress
+        resolution=resolution,
+        census=census,
+        once_anywhere=False,
+        rules=rules,
+        finish=to_grey,
+        progress=progress,
     )
     labels = LabelResolver(census)
     rows: dict[int, ExpressionLabel] = {}

@@ -12,7 +12,7 @@ import numpy as np
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.data.datasets import IMAGE_SUFFIXES
-from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.decode_image import decode_image, on_white
 from facechain.gan.data.framing_check import share_without_close_up
 from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import MAX_ENTRY_BYTES, open_archive
@@ -116,7 +116,7 @@ def _open_file(path: Path, resolution: int) -> LabelledFaces:
     data = path.read_bytes()
     digest = hashlib.sha256(data)
     return LabelledFaces(
-        images=to_grey(decode_image(str(path), data, resolution))[None],
+        images=to_grey(decode_image(str(path), data, resolution, convert=on_white))[None],
         labels=np.array([UNLABELLED], dtype=np.int64),
         usages=(UNKNOWN_USAGE,),
         names=(path.name,),

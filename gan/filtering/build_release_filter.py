@@ -5,7 +5,7 @@ The same data set always gives the same filter, so that all worker processes mak
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self, TypeAlias
@@ -193,6 +193,13 @@ class ReferenceFaces:
         if self.is_for_celeba_32 and self.version > FIRST_VERSION:
             return [framed_like_celeba_32(self.path, faces)]
         return [faces]
+
+    def earlier_forms(self) -> Iterator[Self]:
+        """Yield the filters that earlier releases built for the same command, the newest first."""
+        rules = ReadingRules.SECOND if self.rules is ReadingRules.THIRD else self.rules
+        for version in range(self.version, FIRST_VERSION - 1, -1):
+            if (version, rules) != (self.version, self.rules):
+                yield replace(self, version=version, rules=rules)
 
     def to_json(self) -> dict[str, Any]:
         saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}

@@ -27,7 +27,6 @@ NOT_ALIGNED: Final = (
     "built-in generator uses. Training takes the central square of each image without aligning it. For "
     "ordinary photographs, and for CelebA's 178x218 images, run `facechain crop PHOTOS --out FACES` first"
 )
-FLATTEN: Final = "`mogrify -background white -alpha remove -alpha off *.png`"
 UNKNOWN_PEOPLE: Final = (
     "ε applies per image. Some images are not assigned to a person, so the ε per person is unknown; it is "
     "much larger for anyone who appears in several images"
@@ -35,19 +34,13 @@ UNKNOWN_PEOPLE: Final = (
 
 
 def data_warnings(faces: FaceSet, unit: PrivacyUnit, *, checks_framing: bool = True) -> Iterator[str]:
-    """Yield warnings if the images are not aligned faces or hide pixels, or if a whole person's privacy loss is unknown.
+    """Yield warnings if the images are not aligned faces, or if a whole person's privacy loss is unknown.
 
     `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects. A run
     that frames the faces itself turns `checks_framing` off.
     """
     if checks_framing and faces.resolution >= RESOLUTION_MIN and framing_difference([faces.images], ALIGNED):
         yield NOT_ALIGNED
-    if transparent := faces.census.transparent:
-        yield (
-            f"some images have transparent areas ({len(transparent):,}, such as {transparent[0]}). Training ignores "
-            "transparency, so it learns the pixels hidden there, such as a background that was cut away. To avoid "
-            f"that, flatten copies of the images onto white, for example with ImageMagick: {FLATTEN}"
-        )
     if unit is PrivacyUnit.IMAGE and not all(faces.identities):
         yield UNKNOWN_PEOPLE
 

@@ -38,6 +38,17 @@ class ResumedSettings:
             "spends its own ε",
         )
 
+    def check_privacy_options(self, given: Mapping[str, object], assignments: Iterable[str] = ()) -> None:
+        """Raise PrivacyError if an option asks for other privacy than the run has. The arguments are as in `overruled`."""
+        options = (f"privacy.{name[5:]}={value}" for name, value in given.items() if name.startswith("--dp-"))
+        changes = (*options, *(text for text in assignments if text.startswith("privacy.")))
+        if not self.config.privacy.active and any(name.startswith("--dp-") for name in given):
+            raise PrivacyError(
+                "the run was started without differential privacy, which cannot be added later",
+                advice="start a new run in another --out",
+            )
+        self.check_same_privacy(override(self.config, changes).privacy)
+
     def overruled(self, given: Mapping[str, object], assignments: Iterable[str] = ()) -> list[str]:
         """Describe each option of `facechain train` that the resumed run ignores, with the value that it uses instead.
 
@@ -52,15 +63,12 @@ class ResumedSettings:
             "--folders-are-people": config.people
             in {PeopleRule.TABLES_OR_FOLDERS, PeopleRule.FOLDERS_BY_FILE},
             "--from": config.start_sha256 or "random weights",
-            "--dp-epsilon": config.privacy.epsilon,
-            "--dp-delta": config.privacy.delta,
-            "--dp-unit": str(config.privacy.unit),
         }
         return [
             *(
                 f"{name} {value} (the run uses {own[name]})"
                 for name, value in given.items()
-                if value != own[name]
+                if value != own.get(name, value)
             ),
             *(f"--set {text}" for text in assignments if override(config, (text,)) != config),
         ]

@@ -49,6 +49,7 @@ from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.checkpoint_records import CONFIG_FILE, model_name
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
+from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
 from facechain.gan.model.checkpoints import (
     CHECKPOINTS,
@@ -63,7 +64,8 @@ from facechain.gan.model.checkpoints import (
     save_state,
     state_to_resume,
 )
-from facechain.gan.model.config import Init, PrivacyUnit, TrainingConfig, to_json
+from facechain.gan.model.config import Family, Init, PrivacyUnit, TrainingConfig, to_json
+from facechain.gan.model.efficientnet import weights_file
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import parameter_count
 from facechain.gan.plots import loss_curves
@@ -243,6 +245,11 @@ class TrainingRun:
     def privacy_facts(self) -> dict[str, object]:
         """Return the run's differential privacy guarantee so far, as its training record states it."""
         return with_people_source(self.trainer.privacy_facts(), self._faces.people_source)
+
+    @property
+    def is_cut_short_by_budget(self) -> bool:
+        """Whether the privacy budget allows fewer steps than the run was asked for."""
+        return self.trainer.last_step < self.config.steps
 
     def people_warnings(self) -> tuple[str, ...]:
         """Return a differentially private run's warnings about duplicate images and about people guessed from folders."""
@@ -527,6 +534,11 @@ class TrainingRun:
             "discriminator_parameters": parameter_count(self.trainer.discriminator),
             **self.privacy_facts(),
         }
+        if self.config.matching_side or self.config.discriminator.family in {
+            Family.PERCEPTUAL,
+            Family.PORTRAIT,
+        }:
+            facts["feature_weights_sha256"] = file_digest(weights_file(1)).hex()
         training = make_record(
             StageType.TRAINING, model_name(self.config.preset), facts, source=dataset.label, artifact=model
         )

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import warnings
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache
 
@@ -23,6 +23,8 @@ from scipy.optimize import brentq
 
 from facechain.gan.errors import PrivacyError
 from facechain.gan.model.config import MAX_NOISE, PrivacyConfig
+
+from .group_privacy import ROUNDING_PER_STEP
 
 ACCOUNTANT = f"opacus {opacus.__version__} PRV, upper bound"
 ANALYTIC_ACCOUNTANT = "analytic Gaussian mechanism (Balle and Wang 2018)"
@@ -49,13 +51,18 @@ The reported ε is an upper bound that includes this error.
 RDP_LOOSENESS = 0.7
 """Sets the lower end of the search for the least noise that meets a privacy budget.
 
-The search starts from a cautious estimate by Rényi differential privacy (RDP), and goes down to this share of
-it.
+The search starts from a cautious estimate by Rényi differential privacy (RDP), and goes down by this factor
+until the noise is too weak.
 """
 NOISE_HALVINGS = 6
 """Number of bisection steps in the search for the least noise that meets the privacy budget.
 
 The noise level found is at most 0.5% above the true minimum.
+"""
+ROUNDING_SHARE = 0.05
+"""The largest share of δ that the bound on the rounding errors of the PRV accountant may reach.
+
+The errors themselves are a tenth of that bound, which moves ε by far less than `EPSILON_ERROR`.
 """
 DISAGREEMENT = 0.02
 """Relative tolerance of the cross-check between the two methods that compute the privacy cost ε.
@@ -116,6 +123,21 @@ def check_delta(delta: float, *, records: int) -> None:
         raise PrivacyError(f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}")
 
 
+def is_precise(delta: float, *, steps: int) -> bool:
+    """Return whether δ is large enough for the PRV accountant, whose rounding errors grow with each step."""
+    return steps * ROUNDING_PER_STEP <= ROUNDING_SHARE * delta
+
+
+def check_precision(delta: float, *, steps: int) -> None:
+    """Raise `PrivacyError` if rounding errors could make the ε of this many steps too low."""
+    if not is_precise(delta, steps=steps):
+        least = 10.0 ** math.ceil(math.log10(steps * ROUNDING_PER_STEP / ROUNDING_SHARE))
+        raise PrivacyError(
+            f"δ = {delta:g} is too small to compute the ε of {steps:,} steps reliably",
+            advice=f"raise --dp-delta to {least:g}",
+        )
+
+
 @cache
 def spending(mechanism: Mechanism, steps: int) -> Spending:
     """Return the privacy cost ε of `steps` training steps with DP-SGD, computed by two methods.
@@ -126,9 +148,8 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
     """
     if steps == 0:
         return Spending(prv=0.0, rdp=0.0)
-    history = [(mechanism.noise_multiplier, mechanism.sample_rate, steps)]
-    tight, loose = PRVAccountant(), RDPAccountant()
-    tight.history, loose.history = list(history), list(history)
+    tight = PRVAccountant()
+    tight.history = [(mechanism.noise_multiplier, mechanism.sample_rate, steps)]
     with _quiet_accountants():
         try:
             prv = float(tight.get_epsilon(mechanism.delta, eps_error=EPSILON_ERROR))
@@ -136,12 +157,20 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
             raise PrivacyError(
                 f"cannot compute ε at δ = {mechanism.delta:g} ({error})", advice="raise --dp-delta"
             ) from error
-        rdp = float(loose.get_epsilon(mechanism.delta))
+    rdp = _rdp_epsilon(mechanism, steps)
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
+        check_precision(mechanism.delta, steps=steps)
         raise PrivacyError(
             f"the privacy accountants disagree: PRV gives ε = {prv:.4f}, above RDP's {rdp:.4f}"
         )
     return Spending(prv=prv, rdp=rdp)
+
+
+def _rdp_epsilon(mechanism: Mechanism, steps: int) -> float:
+    accountant = RDPAccountant()
+    accountant.history = [(mechanism.noise_multiplier, mechanism.sample_rate, steps)]
+    with _quiet_accountants():
+        return float(accountant.get_epsilon(mechanism.delta))
 
 
 def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
@@ -150,32 +179,37 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
     `rate` is the probability with which a step samples each image or person.
 
     Raises:
-        PrivacyError: no noise is enough.
+        PrivacyError: no noise is enough, or δ is too small.
     """
+
+    def is_enough(noise: float) -> bool:
+        tried = Mechanism(noise_multiplier=noise, sample_rate=rate, delta=config.delta)
+        return spending(tried, steps).prv <= config.epsilon
+
+    check_precision(config.delta, steps=steps)
     high = _noise_by_rdp(config.epsilon, config.delta, rate, steps)
-    low = high * RDP_LOOSENESS
+    if high == MAX_NOISE and not is_enough(high):
+        raise PrivacyError(
+            f"ε = {config.epsilon:g} needs a noise multiplier above the limit of {MAX_NOISE:g}",
+            advice="raise --dp-epsilon",
+        )
+    while is_enough(low := high * RDP_LOOSENESS):
+        high = low
     for _ in range(NOISE_HALVINGS):
         middle = (low + high) / 2
-        tried = Mechanism(noise_multiplier=middle, sample_rate=rate, delta=config.delta)
-        if spending(tried, steps).prv <= config.epsilon:
-            high = middle
-        else:
-            low = middle
+        low, high = (low, middle) if is_enough(middle) else (middle, high)
     return high
 
 
 @cache
 def _noise_by_rdp(epsilon: float, delta: float, rate: float, steps: int) -> float:
-    with _quiet_accountants():
-        try:
-            enough = get_noise_multiplier(
-                target_epsilon=epsilon, target_delta=delta, sample_rate=rate, steps=steps, accountant="rdp"
-            )
-        except ValueError as error:
-            raise PrivacyError(
-                f"no noise level meets the privacy budget ({error})", advice="raise --dp-epsilon"
-            ) from error
-    return float(enough)
+    """Return a noise that the Rényi accountant finds enough, or `MAX_NOISE` if it cannot show so small an ε."""
+    with _quiet_accountants(), suppress(ValueError):
+        enough = get_noise_multiplier(
+            target_epsilon=epsilon, target_delta=delta, sample_rate=rate, steps=steps, accountant="rdp"
+        )
+        return min(float(enough), MAX_NOISE)
+    return MAX_NOISE
 
 
 def single_release_noise(*, epsilon: float, delta: float) -> float:
@@ -225,10 +259,17 @@ def _quiet_accountants() -> Iterator[None]:
 
 
 def steps_within(mechanism: Mechanism, *, epsilon: float, at_most: int) -> int:
-    """Return how many training steps, up to `at_most`, fit into the privacy budget `epsilon`."""
-    if spending(mechanism, at_most).prv <= epsilon:
-        return at_most
+    """Return how many training steps, up to `at_most`, fit into the privacy budget `epsilon`.
+
+    The PRV accountant's memory grows with the ε that it finds, so it is never asked about far too many steps.
+    """
     within, beyond = 0, at_most
+    while beyond > 1 and _rdp_epsilon(mechanism, beyond) > 2 * epsilon + 1:
+        beyond //= 2
+    while spending(mechanism, beyond).prv <= epsilon:
+        if beyond == at_most:
+            return at_most
+        within, beyond = beyond, min(2 * beyond, at_most)
     while beyond - within > 1:
         middle = (within + beyond) // 2
         if spending(mechanism, middle).prv <= epsilon:

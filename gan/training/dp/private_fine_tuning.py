@@ -16,6 +16,7 @@ import torch
 from torch import Tensor
 
 from facechain.consensus.audit.privacy_claims import (
+    COUNTS,
     DRAWS,
     NOT_COVERED,
     PER_RECORD,
@@ -99,5 +100,5 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
             "dp_sensitivity": SENSITIVITY,
             "dp_accountant": ANALYTIC_ACCOUNTANT,
             DRAWS: PER_RECORD,
-            NOT_COVERED: f"{PUBLIC_DATA}, and {PRIVATE_CHOICES}",
+            NOT_COVERED: f"{PUBLIC_DATA}, {COUNTS}, and {PRIVATE_CHOICES}",
         }

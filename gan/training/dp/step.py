@@ -24,6 +24,7 @@ from torch.nn import functional
 
 from facechain.consensus.audit.privacy_claims import (
     BY_POSITION,
+    COUNTS,
     DRAWS,
     NOT_COVERED,
     PER_RECORD,
@@ -37,7 +38,17 @@ from facechain.gan.model.config import PrivacyUnit, TrainingConfig
 from facechain.gan.training.distributed import ProcessGroup
 from facechain.gan.training.step import FLIPPED, Trainer, derive, shifted
 
-from .accounting import ACCOUNTANT, Mechanism, check_delta, least_noise, sample_rate, spending, steps_within
+from .accounting import (
+    ACCOUNTANT,
+    Mechanism,
+    check_delta,
+    check_precision,
+    is_precise,
+    least_noise,
+    sample_rate,
+    spending,
+    steps_within,
+)
 from .adjust_config import check_recipe
 from .clipping import clipped_sum
 from .secret_noise import UNIT_BITS, Secret, SecretFolder, require_secret
@@ -100,9 +111,12 @@ def open_private_trainer(
     compiled: bool,
 ) -> PrivateTrainer:
     """Create a DP-SGD trainer that uses the secret noise key of the run folder `folder`."""
-    return PrivateTrainer(
+    trainer = PrivateTrainer(
         config, training, device, secret=open_secret(folder, group=group, compiled=compiled)
     )
+    if newest_state(folder) is None:
+        check_precision(config.privacy.delta, steps=trainer.last_step)
+    return trainer
 
 
 def open_secret(folder: Path, *, group: ProcessGroup, compiled: bool) -> Secret | None:
@@ -292,11 +306,13 @@ class PrivateTrainer(Trainer):
         """Return the privacy parameters and the ε spent so far, for the training record."""
         spent = spending(self.mechanism, self.step)
         privacy = self.config.privacy
+        # Only a stored run can have a δ that is too small for the tighter accountant.
+        epsilon = spent.prv if is_precise(privacy.delta, steps=self.step) else spent.rdp
         return {
             "privacy": f"DP-SGD per {privacy.unit}",
             "dp_unit": str(privacy.unit),
             "dp_records": len(self._records),
-            "dp_epsilon": round(spent.prv, 4),
+            "dp_epsilon": round(epsilon, 4),
             "dp_epsilon_rdp": round(spent.rdp, 4),
             "dp_delta": privacy.delta,
             "dp_budget": privacy.epsilon,
@@ -306,7 +322,7 @@ class PrivateTrainer(Trainer):
             "dp_steps": self.step,
             "dp_accountant": ACCOUNTANT,
             DRAWS: self._drawn,
-            NOT_COVERED: PRIVATE_CHOICES,
+            NOT_COVERED: f"{COUNTS}, and {PRIVATE_CHOICES}",
         }
 
     def state(self) -> dict[str, object]:

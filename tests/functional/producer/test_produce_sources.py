@@ -56,7 +56,6 @@ def test_portraits_follow_their_options_and_are_reproduced_from_the_chain(capsys
     options = (*generator, "--count", "10", "--per-person", "4", "--with", "sex=female", "--seed", "s")
     options += ("--with", "age=30-49,20-29", "--micro-batch", "3")
     assert run(produce(*options, "--verbose")) == 0
-    assert "using --clusters 1" in capsys.readouterr().err
     rows = table()
     assert [row["person"] for row in rows] == [0] * 4 + [1] * 4 + [2] * 2
     assert {(row["sex"], row["age"]) for row in rows} == {("female", "20-29"), ("female", "30-49")}

@@ -109,9 +109,8 @@ def test_the_line_of_a_round_ends_with_its_link(clock, image_node, capsys):
 
 def test_rounds_keep_their_pace_and_their_limits_over_restarts(produce, clock, image_node, data_dir):
     clock.actions = [nothing]
-    made, log = produce("--every", "10m", "--verbose")
+    made, _ = produce("--every", "10m")
     assert ([line["round"] for line in made], clock.pauses) == ([1, 2], [600, 600])
-    assert log.count("using --clusters") == 1
     assert registered(image_node) == written()
     Path("out/notes").mkdir()
     made, _ = produce("--batches", "3", "--keep", "1")

@@ -52,27 +52,10 @@ def test_the_clusters_row_has_their_sizes_and_their_picture(capsys):
 
 @pytest.mark.usefixtures("no_charts")
 @pytest.mark.parametrize(
-    "options, advice",
-    [
-        ("--count 125", "--clusters 15"),
-        ("--count 160", "--clusters 20"),
-        ("--count 125 --clusters 125", None),
-        ("--count 125 --k-min-cluster-size 2", None),
-        ("--count 124", None),
-        ("--count 1", None),
-    ],
+    "options, clusters", [("--count 200", 25), ("--count 200 --clusters 125", 125), ("--count 1", 1)]
 )
-def test_a_default_that_leaves_many_images_alone_gets_a_warning(capsys, options, advice):
-    warnings = output(capsys, *PRODUCE, *options.split())["warnings"]
-    assert [warning.rpartition("use ")[2] for warning in warnings] == ([advice] if advice else [])
-
-
-@pytest.mark.usefixtures("no_charts")
-def test_rounds_warn_only_once_of_images_that_are_alone(capsys):
-    assert (
-        run(["produce", "--no-submit", "--generator=g.onnx", "--count=125", "--batches=2", "--out=all"]) == 0
-    )
-    assert capsys.readouterr().err.count("--clusters 15") == 1
+def test_the_default_is_one_cluster_for_every_eight_images(capsys, options, clusters):
+    assert output(capsys, *PRODUCE, *options.split())["clusters"] == clusters
 
 
 @pytest.mark.usefixtures("no_charts")

@@ -149,8 +149,8 @@ def test_the_command_lowers_its_default_and_describes_the_clusters_without_torch
     program = [sys.executable, "-c", WITHOUT_TORCH, *command, "--cluster-by", "face", "--json"]
     done = subprocess.run(program, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert "using --clusters 3, because the default of 125" in done.stderr
     rows = list(csv.DictReader((out / "cluster-descriptions.csv").read_text().splitlines()))
+    assert len(rows) == 3
     assert sum(int(row["sex female"]) + int(row["sex male"]) for row in rows) == len(faces)
     assert [row["sex"] for row in rows] == [row["sex"] for row in json.loads(done.stdout)["descriptions"]]
     assert (out / "cluster-descriptions.png").exists()

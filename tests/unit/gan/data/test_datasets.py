@@ -8,6 +8,7 @@ import pytest
 from PIL import Image
 
 from facechain.gan.data.datasets import open_dataset, split_by_identity
+from facechain.gan.data.reading_rules import ReadingRules
 from facechain.gan.errors import DatasetError
 from support.expressions import unpacked, zipped
 from support.faces import made_faces, png, write_folder, write_zip
@@ -115,7 +116,7 @@ def test_digest_order_and_split_are_those_of_release_0_1_0(
     files["labels.csv"] = f"file,identity\n{''.join(rows)}".encode()
     unpacked(files, tmp_path / "faces")
     zipped(files, tmp_path / "faces.zip")
-    faces = open_dataset(tmp_path / source, resolution=1)
+    faces = open_dataset(tmp_path / source, resolution=1, rules=ReadingRules.FIRST)
     assert faces.digest == faces.former_digest == digest
     assert faces.names[::7] == order
     _, held_out = split_by_identity(faces, holdout_share=0.3)

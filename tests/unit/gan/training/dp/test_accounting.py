@@ -75,11 +75,29 @@ def test_a_single_release_costs_nothing_only_if_delta_covers_it():
 
 def test_a_budget_that_no_noise_meets_is_refused():
     config = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=1e-4, delta=1e-9)
-    with pytest.raises(
-        PrivacyError, match=r"no noise level meets the privacy budget.*; raise --dp-epsilon$"
-    ) as caught:
+    with pytest.raises(PrivacyError, match=r"above the limit of 1000; raise --dp-epsilon$"):
         accounting.least_noise(config, rate=0.1, steps=10)
-    assert str(caught.value.__cause__) in str(caught.value)
+
+
+@pytest.mark.parametrize("epsilon", [0.1, 0.11])
+def test_a_small_budget_is_met_and_nearly_spent(epsilon):
+    config = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=epsilon, delta=1e-5)
+    noise = accounting.least_noise(config, rate=0.05, steps=8)
+    spent = spending(Mechanism(noise_multiplier=noise, sample_rate=0.05, delta=1e-5), 8).prv
+    assert 0.97 * epsilon < spent <= epsilon
+
+
+def test_a_delta_within_the_rounding_errors_of_a_long_run_is_refused():
+    config = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=3, delta=1e-12)
+    with pytest.raises(PrivacyError, match=r"too small .* 12,000 steps.*; raise --dp-delta to 1e-09$"):
+        accounting.least_noise(config, rate=0.005, steps=12_000)
+    assert accounting.is_precise(1e-9, steps=12_000)
+
+
+def test_the_search_for_the_length_does_not_depend_on_the_planned_steps():
+    """The accountant could not even allocate its grid for this many steps."""
+    budget = spending(MECHANISM, 3).prv
+    assert accounting.steps_within(MECHANISM, epsilon=budget, at_most=10**12) == 3
 
 
 def test_a_single_release_that_needs_more_than_the_most_noise_is_refused():

@@ -185,7 +185,7 @@ def test_steps_before_and_after_resuming_count_towards_one_budget(make):
         "dp_steps": 3,
         "dp_accountant": ACCOUNTANT,
         DRAWS: PER_RECORD,
-        NOT_COVERED: PRIVATE_CHOICES,
+        NOT_COVERED: f"the counts of images and people, and {PRIVATE_CHOICES}",
     }
 
 
