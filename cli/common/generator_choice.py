@@ -68,25 +68,15 @@ class GeneratorChoice:
         return loaded, stages
 
     def _open_unnamed(self, begun_with: str | None) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
-        """Load the default generator, or `portraits` where the default would fail."""
+        """Load the default generator, unless a stopped run began with celeba-32 and can continue with it."""
         from facechain.gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
         from facechain.gan.faces.portrait_options import PortraitOptions
-        from facechain.media.built_in_generators import CELEBA_32, PORTRAITS, built_in_generator
+        from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 
-        if built_in_generator(begun_with) is PORTRAITS:
-            say("using --generator portraits, because the stopped run began with it")
-        elif self.portraits() != PortraitOptions():
-            say_detail(
-                "using --generator portraits, because --with, --per-person and --variety apply only to portraits"
-            )
-        else:
-            try:
-                return open_any_generator(DEFAULT_GENERATOR)
-            except ModuleNotFoundError as error:
-                if not _is_for_pytorch(error) or built_in_generator(begun_with) is CELEBA_32:
-                    raise
-            say(f"using --generator portraits, because the default, {DEFAULT_GENERATOR}, needs PyTorch")
-        return open_any_generator("portraits")
+        if built_in_generator(begun_with) is CELEBA_32 and self.portraits() == PortraitOptions():
+            say(f"using --generator {CELEBA_32.name}, because the stopped run began with it")
+            return open_any_generator(CELEBA_32.name)
+        return open_any_generator(DEFAULT_GENERATOR)
 
     def micro_batch_for(self, width: int, height: int, *, quiet: bool = False) -> int:
         """Return the micro-batch for images of this size. If the user gave none, it is lowered for large ones."""
@@ -126,7 +116,7 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
     """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
     return add_options(
         bundle_options("choice", GeneratorChoice)(command),
-        generator_option("celeba-32, or portraits if PyTorch is missing or you change a portrait option"),
+        generator_option("portraits"),
         click.option(
             "--per-person",
             type=click.IntRange(1),

@@ -16,12 +16,13 @@ if TYPE_CHECKING:
 
 def privacy_lines(report: PrivacyReport, *, verbose: bool) -> list[str]:
     """Return the report as text. Caveats and what was not measured are shown with or without `verbose`."""
+    when = "only with --disclose measurements" if report.guarantee else "with the next batch"
     rows = [
         *_findings(report),
         *(("caveat", text) for text in _caveats(report)),
         *(("not measured", line) for line in report.missing),
         ("sheet", f"{report.sheet}, for the operator only"),
-        ("record", f"{report.stage}, which is registered with the next batch"),
+        ("record", f"{report.stage}, which is registered {when}"),
     ]
     lines = [f"VERDICT: {report.outcome}", f"guarantee: {report.statement}", "", *facts(rows)]
     if not verbose:

@@ -131,7 +131,7 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
 )
 @path_option(
     "--out",
-    help="Folder for evaluation.json and its charts. Only an evaluation in the generator's own run folder is registered with its next batch.",
+    help="Folder for evaluation.json and its charts. Only an evaluation in the generator's own run folder is registered with its next batch, and that of a private run only with --disclose measurements.",
 )
 @resnet_weights_option
 @folder_option(
@@ -174,7 +174,6 @@ def evaluate(
     state, the discriminator's accuracy.
     """
     from facechain.gan.device import open_device
-    from facechain.gan.faces.load_generator import DEFAULT_GENERATOR
     from facechain.gan.metrics.evaluate import EvaluationOptions
     from facechain.gan.metrics.extractors import open_network
     from facechain.gan.metrics.merge_evaluations import read_earlier
@@ -201,7 +200,7 @@ def evaluate(
         verbose=verbose,
     )
     if images is None:
-        _evaluate_generator(generator or DEFAULT_GENERATOR, request, earlier)
+        _evaluate_generator(generator or "celeba-32", request, earlier)
     else:
         _evaluate_images(images, request)
 
@@ -226,9 +225,10 @@ class _Request:
 
 def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str, Any] | None) -> None:
     from facechain.gan.faces.load_generator import open_any_generator, rules_of_generator
+    from facechain.gan.faces.measurements import open_measurement_folder, with_measurements
     from facechain.gan.faces.training_framing import framed_as_in_training
     from facechain.gan.metrics import evaluate as evaluation
-    from facechain.gan.metrics.merge_evaluations import check_out_folder, join_earlier
+    from facechain.gan.metrics.merge_evaluations import check_out_folder, is_registered_from, join_earlier
     from facechain.gan.provenance_records import extend, write_stages
     from facechain.gan.training.collapse import Distinctness
     from facechain.gan.training.run_verdict import FEW_FACES
@@ -252,16 +252,18 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
         )
     if earlier is not None:
         result = join_earlier(result, earlier, on_warning=say_warning)
+    written = out
     if out is not None:
-        document = evaluation.write_evaluation(result, out)
-        write_stages(out, extend(stages, evaluation.evaluation_record(result, document, stages)))
+        written = open_measurement_folder(out, loaded) if is_registered_from(out, loaded) else out
+        document, stages = evaluation.write_evaluation(result, written), with_measurements(loaded, stages)
+        write_stages(written, extend(stages, evaluation.evaluation_record(result, document, stages)))
     request.show(result, f"the generator {source} (SHA-256 {loaded.digest.hex()[:12]})")
     if warning := evaluation.framing_warning(result.generated, loaded, faces):
         say_warning(warning)
     if Distinctness.of(result.generated).is_low(Distinctness.of(result.unseen)):
         say_warning(FEW_FACES)
-    if out is not None:
-        say(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}")
+    if written is not None:
+        say(f"written: {written / evaluation.REPORT_FILE}, {written / STAGE_FILE}")
     say(_registration(source, loaded, out))
     _say_next_step(source, loaded, as_read, request)
 
@@ -277,7 +279,8 @@ def _registration(source: str | Path, loaded: "AnyGenerator", out: Path | None) 
     caution = "Its figures come from real faces" + (", and ε does not cover them" if is_private else "")
     if out is not None and is_registered_from(out, loaded):
         generator = source if out.resolve() == folder.resolve() else out
-        return f"this evaluation will be registered with the next batch of {generator}. {caution}"
+        when = "only if you pass --disclose measurements for a batch" if is_private else "with the next batch"
+        return f"this evaluation will be registered {when} of {generator}. {caution}"
     start = f"this evaluation of {source} will not be registered"
     if built_in_generator(loaded.digest) and not Path(source).exists():
         return f"{start}, because a built-in generator's batches have only the records that come with it"
@@ -287,15 +290,16 @@ def _registration(source: str | Path, loaded: "AnyGenerator", out: Path | None) 
             "pass that folder to both --generator and --out"
         )
     if is_private:  # a command would invite it
-        return f"{start}. {caution}. If you accept that, --out {folder} registers one with the next batch"
+        return f"{start}. {caution}"
     return Step(f"{start}. To register one with the next batch, ", changed_command({"--out": str(folder)}))
 
 
 def _say_next_step(source: str | Path, loaded: "AnyGenerator", faces: "FaceSet", request: _Request) -> None:
     from facechain.consensus.enums_and_permissions import StageType
     from facechain.gan.faces.load_generator import BUILT_IN, records_of
+    from facechain.gan.faces.measurements import with_measurements
     from facechain.gan.provenance_records import find_label
-    from facechain.gan.report.run_commands import OUTSIDE_OF_EPSILON, RunCommands, unused_path
+    from facechain.gan.report.run_commands import RunCommands, unused_path
     from facechain.gan.training.training_data import TrainingData
 
     known, run = TrainingData.of(loaded), run_of(loaded)
@@ -307,18 +311,15 @@ def _say_next_step(source: str | Path, loaded: "AnyGenerator", faces: "FaceSet",
         device=request.device_option,
     )
     out = unused_path(commands.sibling("-batch"))
-    if is_built_in:
-        say_next(Step("to make a batch, run ", commands.produce(out, None)))
-    elif commands.data is None:
-        if commands.is_private:
-            say(OUTSIDE_OF_EPSILON)
-        say_next(
-            Step("to make a filtered batch, run ", commands.produce(out), " with the training data as FACES")
-        )
+    if is_built_in or commands.data is None:
+        say_next(Step("to make a batch, run ", commands.produce(out)))
     else:
         steps = RunSteps.of(commands, faces, people=loaded.people, holdout_share=known.holdout_share or 0)
-        needs_report = run is not None and find_label(records_of(loaded), StageType.PRIVACY) is None
-        steps.say_next(steps.privacy_report() if needs_report else steps.batch())
+        needs_report = (
+            run is not None
+            and find_label(with_measurements(loaded, records_of(loaded)), StageType.PRIVACY) is None
+        )
+        say_next(steps.privacy_report() if needs_report else steps.batch())
 
 
 def _check_options_for_images(*, has_generator: bool, beside: Path | None, out: Path | None) -> None:

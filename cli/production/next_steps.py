@@ -45,14 +45,6 @@ class RunSteps:
         possible = PossibleSteps.of(faces, people=people, holdout_share=holdout_share, run=run)
         return cls(commands=commands, possible=possible)
 
-    def say_next(self, step: str) -> None:
-        """Print `step`, after what the operator of a private run should know about the steps that remain."""
-        from facechain.gan.report.run_commands import OUTSIDE_OF_EPSILON
-
-        if self.commands.is_private:
-            say(OUTSIDE_OF_EPSILON)
-        say_next(step)
-
     def evaluation(self) -> Step:
         if (count := self.possible.evaluated_count) is None:
             return self.privacy_report()
@@ -61,29 +53,22 @@ class RunSteps:
             return Step(
                 "to measure the generator, and register the figures with its next batch, run ", evaluate
             )
-        return Step(
-            "to measure the generator outside the run folder, so that nothing is registered, run ", evaluate
-        )
+        return Step("to measure the generator, without registering the figures, run ", evaluate)
 
     def privacy_report(self) -> Step:
         if not self.possible.has_privacy_report:
             return self.batch()
         return Step(
             "to test whether the generator reveals its training faces, run ",
-            self.commands.privacy_report(self.possible.filter_options),
+            self.commands.privacy_report(self.possible.report_options),
         )
 
     def batch(self) -> Step:
         from facechain.gan.report.run_commands import unused_path
 
-        options = self.possible.filter_options
-        produce = self.commands.produce(unused_path(self.commands.sibling("-batch")), options)
-        if options is None:
-            return Step(
-                "the data set is too small for the release filter (--reference), so a batch may contain copies of "
-                "training faces. To make one for your own eyes, run ",
-                produce,
-            )
+        produce = self.commands.produce(unused_path(self.commands.sibling("-batch")))
+        if self.commands.is_private:
+            return Step("to make a batch, run ", produce)
         return Step("to make a batch without the faces that are too close to a training face, run ", produce)
 
 
@@ -118,8 +103,14 @@ def say_after_batch(batch: Path, loaded: AnyGenerator | None) -> None:
     if loaded is None or isinstance(loaded, OnnxGenerator) or (run := run_of(loaded)) is None:
         say_next(submit)
         return
+    from facechain.gan.metrics.merge_evaluations import evaluation_folder  # loads PyTorch
+
     commands = RunCommands(generator=run)
-    evaluation = None if (run / "evaluation.json").is_file() else commands.outside_evaluation(loaded.digest)
+    evaluation = (
+        None
+        if (evaluation_folder(run) / "evaluation.json").is_file()
+        else commands.outside_evaluation(loaded.digest)
+    )
     out = unused_path(commands.sibling("-report"), ".html")
     report = commands.report(evaluation=evaluation, batch=batch, out=out)
     say_next(Step("to see the run and this batch on one page before you submit it, run ", report))

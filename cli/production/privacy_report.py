@@ -24,7 +24,7 @@ from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.privacy_report import privacy_lines
 
-from .next_steps import RunSteps
+from .next_steps import RunSteps, say_next
 from .produce_progress import announced_steps
 from .set_privacy_report import check_set, default_sheet
 
@@ -205,8 +205,9 @@ def privacy_report(
 ) -> None:
     """Test whether a generator or a set reveals real people.
 
-    For a training RUN, the command runs privacy attacks, and adds their summary figures to RUN/stage.json. It also
-    writes a sheet of the nearest training faces to RUN/operator-only.
+    For a training RUN, the command runs privacy attacks, and adds their summary figures to RUN/stage.json, or for a
+    private run to RUN/operator-only/stage.json. It also writes a sheet of the nearest training faces to
+    RUN/operator-only.
 
     With --recognizer, it checks a SET: a folder or zip archive of synthetic faces from any source. It lists
     the images that match a real person, and shows how many matches to expect by chance. The set is not
@@ -252,7 +253,7 @@ def privacy_report(
     steps = RunSteps.of(
         commands, faces, people=loaded.config.people, holdout_share=float(about["heldout_share"])
     )
-    steps.say_next(steps.batch())
+    say_next(steps.batch())
 
 
 def _check_mode(path: Path, *, is_set: bool) -> None:

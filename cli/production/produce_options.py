@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -75,7 +75,7 @@ _NAME_REFERENCE = "specify the training set with --reference FACES"
 class FilterOptions:
     """The options for rejecting generated images that resemble a real training face.
 
-    `faces` is the path of the training data set. With None, no image is rejected.
+    `faces` is the path of the training data set. With None, the generator's run says where that is.
     """
 
     faces: Path | None
@@ -85,28 +85,26 @@ class FilterOptions:
     recognizer: Path | None
 
     def __post_init__(self) -> None:
-        if self.faces is None and self.filter_kind != "pixels":
-            raise UsageError(
-                f"--filter {self.filter_kind} has no faces to compare with", advice=_NAME_REFERENCE
-            )
-        if self.recognizer is not None and self.faces is None:
-            raise UsageError("--recognizer has no faces to compare with", advice=_NAME_REFERENCE)
         if self.recognizer is not None and self.filter_kind != "pixels":
             raise UsageError(
                 "--recognizer cannot be combined with --filter face", advice="use only one of them"
             )
 
     def for_source(self, source: "BatchSource", detector: Path | None) -> "ReferenceFaces | None":
-        if self.faces is None:
-            return None
-        return source.reference_faces(
-            self.faces,
-            kind=self.filter_kind,
-            false_match_rate=self.false_match_rate,
-            holdout_share=self.holdout_share,
-            recognizer=self.recognizer,
-            detector=detector,
-        )
+        options: dict[str, Any] = {
+            "kind": self.filter_kind,
+            "false_match_rate": self.false_match_rate,
+            "holdout_share": self.holdout_share,
+            "recognizer": self.recognizer,
+            "detector": detector,
+        }
+        if self.faces is not None:
+            return source.reference_faces(self.faces, **options)
+        reference = source.default_reference(**options)
+        if reference is None and (self.recognizer is not None or self.filter_kind != "pixels"):
+            option = "--recognizer" if self.recognizer else f"--filter {self.filter_kind}"
+            raise UsageError(f"{option} has no faces to compare with", advice=_NAME_REFERENCE)
+        return reference
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -402,8 +400,8 @@ _OPTIONS: Final = (
         exists=True,
         cls=LongNameOption,
         default=None,
-        help="The generator's training data set. Specifying it turns on the release filter, which drops faces that are too "
-        "close to a training face. No face or embedding is saved.",
+        help="Real faces for the release filter, which drops faces that are too close to one of them. No face or "
+        "embedding is saved. [default: the data that your own generator learned without differential privacy]",
     ),
     click.option(
         "--false-match-rate",

@@ -29,6 +29,7 @@ from facechain.cli.errors import (
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.node.settings.data_dir import DataDir
 from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from facechain.client.submitting.request import SubmitRequest
     from facechain.client.submitting.unattended import UnattendedSubmitter
     from facechain.gan.batch.description import BatchDescription
+    from facechain.gan.batch.imagestore import ImageStore
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
 
@@ -84,6 +86,24 @@ class Schedule:
         from facechain.gan.batch.unfinished_run import stopped_generator
 
         return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
+
+    def check_store(self, store: ImageStore | None, data_dir: DataDir) -> None:
+        """Refuse `--keep` if it would delete the files that were uploaded to a node."""
+        from facechain.node.maintenance.backups.non_store_files import image_store_of
+
+        if self.keep is None or store is None:
+            return
+        if store.folder is None:
+            is_nodes = store.url.rstrip("/") == (image_store_of(data_dir) or "").rstrip("/")
+        else:
+            beside = (DataDir(root=folder.parent) for folder in (store.folder, store.folder.resolve()))
+            nodes = (data_dir, *(other for other in beside if other.genesis_file.exists()))
+            is_nodes = any(store.folder.resolve() == node.objects.resolve() for node in nodes)
+        if is_nodes:
+            raise RefusedError(
+                "--store is a node's own image store, so --keep would delete the files that the node serves",
+                advice="leave out --store, or choose another one",
+            )
 
     def check_without_upload(self, description: BatchDescription, *, is_encrypted: bool) -> None:
         """Refuse `--no-objects` if `--keep` would then delete the only copy of batches that others are to get."""

@@ -39,7 +39,7 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.training_result import training_lines
 
-from .next_steps import RunSteps
+from .next_steps import RunSteps, say_next
 from .privacy_report import dp_options, made_private, with_privacy
 from .training_advice import (
     TrainingAdvice,
@@ -514,7 +514,7 @@ def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice, run: "TrainingRu
     steps = RunSteps.of(commands, faces, people=run.config.people, holdout_share=run.holdout_share)
     if steps.evaluation() != steps.batch():
         say(steps.batch())
-    steps.say_next(steps.evaluation())
+    say_next(steps.evaluation())
 
 
 def _report_ignored_options(

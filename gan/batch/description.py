@@ -91,9 +91,10 @@ class BatchDescription:
 
     def with_filter_rules_of(self, stopped: BatchDescription | None) -> Self:
         """Read and compare the reference faces as a `stopped` run did, so that it can continue with the same filter."""
-        if stopped is None or stopped.reference is None or self.reference is None:
+        if stopped is None or self.reference is None:
             return self
-        began = stopped.reference
+        if (began := stopped.reference) is None:
+            return replace(self, reference=None) if self.reference.is_default else self
         return replace(self, reference=replace(self.reference, rules=began.rules, version=began.version))
 
     def with_clusters(self, clusters: int | None) -> Self:

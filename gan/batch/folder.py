@@ -25,6 +25,7 @@ from facechain.gan.faces.image_workers import pieces
 from facechain.gan.json_files import canonical_json
 from facechain.gan.provenance_records import StageRecord, extend
 from facechain.media.dataset.batch_file import FORMAT
+from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
@@ -89,6 +90,7 @@ class BatchFacts:
     store: str | None
     is_seed_random: bool | None = None
     has_real_faces: bool = False
+    verdict: GeneratorVerdict | None = None
 
 
 def encode_images(
@@ -248,5 +250,6 @@ def _describe(encoded: EncodedImages, manifest: bytes, facts: BatchFacts) -> dic
         "clustering": facts.clustering,
         "filter": facts.filter,
         "store": facts.store,
+        **({} if facts.verdict is None else {VERDICT_FIELD: facts.verdict.to_json()}),
         **({ORIGIN_FIELD: REAL_FACES} if facts.has_real_faces else {}),
     }

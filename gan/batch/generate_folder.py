@@ -7,6 +7,8 @@ from pathlib import Path
 
 from facechain.gan.faces.generation import AnyGenerator, Renderer, WrittenImages, write_images
 from facechain.gan.faces.image_terms import ImageTerms
+from facechain.gan.faces.lineage import verdict_on
+from facechain.gan.faces.measurements import stages_to_register
 from facechain.gan.faces.output_folder import record_hashes, write_terms
 from facechain.gan.provenance_records import StageRecord, write_stages
 from facechain.media.pixels.copies import CopyOptions
@@ -33,9 +35,10 @@ def generate_folder(
     written = write_images(
         renderer, out, count=len(indices), first=indices.start, on_image=on_image, copies=copies
     )
+    model_stages = stages_to_register(loaded, model_stages)
     stages = generation_only(model_stages, written=written, loaded=loaded, renderer=renderer, copies=copies)
     terms = ImageTerms.of(stages)
     write_stages(out, stages, is_seed_guessable=is_seed_guessable)
-    record_hashes(out, has_table=renderer.portraits is not None)
+    record_hashes(out, has_table=renderer.portraits is not None, verdict=verdict_on(loaded))
     write_terms(out, terms)
     return written, terms

@@ -34,6 +34,7 @@ from facechain.gan.data.face_framing import SAMPLE_IMAGES
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.faces.generation import AnyGenerator, image_name
 from facechain.gan.faces.image_workers import FEATURE_PIXELS, open_workers, pieces
+from facechain.gan.filtering.combined_filter import CombinedFilter
 from facechain.gan.filtering.recognizer_filter import RecognizerFilter
 from facechain.gan.filtering.release_filter import ReleaseFilter
 from facechain.gan.provenance_records import (
@@ -43,6 +44,7 @@ from facechain.gan.provenance_records import (
     terms_of,
     training_record,
 )
+from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import CLUSTERING_FOLDER
 from facechain.media.errors import MarkError
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
@@ -172,6 +174,7 @@ class BatchJob:
     on_progress: Progress
     annotate: Callable[[Path], object]
     mark: Mark | None
+    verdict: GeneratorVerdict | None = None
     label_secret: Callable[[], bytes] = secrets.token_bytes
     """Returns the secret from which the salt of the labels is derived."""
     keep_names: Callable[[Sequence[int]], str | None] = lambda _: None
@@ -380,9 +383,14 @@ class BatchJob:
 
         They are sought again here, because a Ray worker or an earlier run may have filtered them.
         """
-        if not isinstance(self.release_filter, RecognizerFilter):
+        first = (
+            self.release_filter.parts[0]
+            if isinstance(self.release_filter, CombinedFilter)
+            else self.release_filter
+        )
+        if not isinstance(first, RecognizerFilter):
             return []
-        reader, names = self.release_filter.reader, []
+        reader, names = first.reader, []
         images = (selection.images[place] for place in range(len(selection.indices)))
         for place, face in enumerate(self.calls.map(reader.find, images, here=True)):
             if face is None:
@@ -453,6 +461,7 @@ class BatchJob:
             public=options.public,
             seed=options.seed if self.declared is None or has_watermarks else None,
             micro_batch=options.micro_batch if self.declared is None else 0,
+            verdict=self.verdict,
             is_seed_random=options.is_seed_random,
             stages=stages,
             model=options.model_statement or find_label(stages, StageType.TRAINING),

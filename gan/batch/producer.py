@@ -33,12 +33,14 @@ from facechain.gan.errors import (
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.existing_images.private_names import keep_names
 from facechain.gan.faces.image_workers import open_workers
+from facechain.gan.faces.lineage import note_own_reference
 from facechain.gan.filtering.build_release_filter import CalibratedFilter, ReferenceFaces
 from facechain.gan.filtering.filter_framing import check_framing
 from facechain.gan.filtering.recognizer_filter import no_face_warning
 from facechain.gan.filtering.release_filter import TooFewFacesError
 from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
+from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.system.files.synced import sync_tree
@@ -54,7 +56,7 @@ from .ray_engine import open_ray_engine
 from .seed_guard import SeedGuard
 from .selection import Progress
 from .settings import ProducerSettings
-from .source import BatchSource
+from .source import BatchSource, may_hold_own_data
 from .store_space import space_warning
 from .unfinished_run import UnfinishedRun, open_run, stopped_description, unfinished_folder
 
@@ -98,6 +100,11 @@ class BatchProducer:
         """The warning that the opened release filter may miss copies, because the faces are framed differently."""
         warning = None if self.release_filter is None else self.release_filter.framing_warning
         return warning and f"release filter: {warning}"
+
+    @property
+    def verdict(self) -> GeneratorVerdict | None:
+        """What the batches' folders say about publishing them, once the release filter is open."""
+        return self.source.verdict(self.release_filter)
 
     @property
     def expression_warning(self) -> str | None:
@@ -185,13 +192,9 @@ class BatchProducer:
         return replace(self, description=self.description.with_clusters(clusters))
 
     def _with_rules(self, reference: ReferenceFaces | None) -> Self:
-        """Return this producer with its filter opened by the rules and the version of `reference`."""
+        """Return this producer with its filter opened by the rules and the version of `reference`, or without one."""
         own = self.description.reference
-        if (
-            own is None
-            or reference is None
-            or (own.rules, own.version) == (reference.rules, reference.version)
-        ):
+        if own is None or (reference and (own.rules, own.version) == (reference.rules, reference.version)):
             return self.with_filter()
         description = replace(self.description, reference=reference, reference_digest=None)
         producer = replace(self, description=description, release_filter=None).with_filter()
@@ -291,6 +294,8 @@ class BatchProducer:
         damaged: DamagedFolder | None,
     ) -> ProducedBatch:
         is_new = not run.holds_work
+        if self.source.generator is not None and may_hold_own_data(self.release_filter):
+            note_own_reference(self.source.generator)
         try:
             with (
                 open_workers(self.source.loaded.width * self.source.loaded.height) as calls,
@@ -308,6 +313,7 @@ class BatchProducer:
                     on_progress=on_progress,
                     annotate=lambda folder: self._annotate(folder, on_progress),
                     mark=self.mark,
+                    verdict=self.verdict,
                     label_secret=self.seeds.label_secret,
                     keep_names=lambda indices: self._keep_names(run.out, indices),
                 )

@@ -43,6 +43,7 @@ from facechain.gan.provenance_records import (
 from facechain.media.built_in_generators import (
     built_in_generator,
 )
+from facechain.media.dataset.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.dataset.published_model import NOT_FOR_PRIVATE
 from facechain.media.dataset.title import checked_title
 from facechain.media.marks.generator_model import VERSION_DETAIL, Model
@@ -181,7 +182,10 @@ def describe_batch(
     name, manifest = f"{selection.candidates} candidates", hashlib.sha256(encoded.manifest()).digest()
     added = [make_record(StageType.GENERATION, name, facts, source=model, artifact=manifest)]
     if release_filter is not None:
-        facts = {**release_filter.facts(), "candidates": selection.candidates, "rejected": selection.rejected}
+        facts = {
+            name: fact for name, fact in release_filter.facts().items() if name not in FILTER_MEASUREMENTS
+        }
+        facts |= {"candidates": selection.candidates, "rejected": selection.rejected}
         if without_face:
             facts["kept_without_face"] = without_face
         added.append(make_record(StageType.FILTER, release_filter.name, facts, source=added[-1].label))

@@ -7,18 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
-from pathlib import Path
-from typing import Final, Self
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+from typing import Any, Final, Self
 
 from facechain.consensus.audit.model_terms import joined_terms
+from facechain.consensus.audit.privacy_claims import DescribedStage, FilterReference
 from facechain.consensus.latent_vectors import SEED_BYTES
-from facechain.gan.data.datasets import Pixels
-from facechain.gan.data.reading_rules import LATEST_RULES
+from facechain.gan.data.data_record import TrainedSet
+from facechain.gan.data.datasets import IMAGE_SUFFIXES, Pixels
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import list_files
+from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules
 from facechain.gan.errors import ConfigError
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.faces.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
 from facechain.gan.faces.generation import AnyGenerator, Renderer, default_micro_batch, draws_portraits
+from facechain.gan.faces.lineage import trained_sets, verdict_on
 from facechain.gan.faces.load_generator import (
     find_built_in,
     records_naming,
@@ -26,12 +31,21 @@ from facechain.gan.faces.load_generator import (
     run_folder,
     start_of,
 )
+from facechain.gan.faces.measurements import stages_to_register
 from facechain.gan.faces.training_framing import training_crop, training_digest
-from facechain.gan.filtering.build_release_filter import RecognizerFiles, ReferenceFaces
+from facechain.gan.filtering.build_release_filter import (
+    CALIBRATION_SHARE,
+    CalibratedFilter,
+    RecognizerFiles,
+    ReferenceFaces,
+)
+from facechain.gan.filtering.combined_filter import CombinedFilter
+from facechain.gan.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
 from facechain.gan.provenance_records import StageRecord, terms_of, training_record
 from facechain.gan.recognition.face_reader import sample_images
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.marks.generator_model import Model
 from facechain.system.errors import ExplainedError
@@ -60,13 +74,16 @@ class BatchSource:
         model: Model | None = None,
         terms: str | None = None,
         is_published: bool = False,
+        discloses_measurements: bool = False,
     ) -> Self:
         """Return a source that takes its images from a generator.
 
         `model` and `terms` declare the generator's name and terms of use. They are refused for a built-in
         generator. If `is_published`, the source always has a provenance record with the generator's hash,
-        because readers check the published file against it.
+        because readers check the published file against it. A private run's evaluations and reports are left out,
+        unless it `discloses_measurements`.
         """
+        stages = stages_to_register(loaded, stages, discloses_measurements=discloses_measurements)
         stages = records_naming(loaded, stages) if is_published else stages
         if (model is not None or terms is not None) and find_built_in(loaded.digest):
             raise ConfigError(
@@ -110,9 +127,9 @@ class BatchSource:
         self,
         path: Path,
         *,
-        kind: str,
-        false_match_rate: float,
-        holdout_share: float,
+        kind: str = "pixels",
+        false_match_rate: float = DEFAULT_FALSE_MATCH_RATE,
+        holdout_share: float = CALIBRATION_SHARE,
         recognizer: Path | None = None,
         detector: Path | None = None,
     ) -> ReferenceFaces:
@@ -144,7 +161,47 @@ class BatchSource:
             training_run=self._training_run(),
             is_fine_tuned=self.generator is not None and any(start_of(self.generator).values()),
             rules=LATEST_RULES if self.generator is None else rules_of_generator(self.generator),
+            trained_sets=self._trained_sets(),
         )
+
+    def default_reference(self, **options: Any) -> ReferenceFaces | None:
+        """Describe the filter against all data that the generator learned without privacy, and that is still there.
+
+        Return None if there is none. `options` are those of `reference_faces`.
+        """
+        own_run, found = self._training_run(), {}
+        for each in self._trained_sets():
+            if each.path is not None and each.path not in found and _has_images(Path(each.path)):
+                reference = self.reference_faces(Path(each.path), **options)
+                if each.run != str(own_run):
+                    reference = replace(
+                        reference,
+                        is_inherited=True,
+                        is_fine_tuned=False,
+                        training_run=Path(each.run) if each.run else None,
+                        training_digest=reference.training_digest if reference.crop else each.digest,
+                        rules=ReadingRules.recorded_as(each.reading_rules),
+                    )
+                found[each.path] = reference
+        first, *others = found.values() or (None,)
+        return first and replace(first, also=tuple(filter(None, others)), is_default=True)
+
+    def verdict(self, release_filter: CalibratedFilter | None) -> GeneratorVerdict | None:
+        """Judge this source's images after this filter. Return None if their generator is built in or another program's."""
+        held = frozenset[str]() if release_filter is None else release_filter.held_sets
+        if self.generator is not None:
+            return verdict_on(self.generator, filtered=held, has_gaps=may_hold_own_data(release_filter))
+        earlier = _recorded_verdict(self.loaded.path)
+        if earlier == GeneratorVerdict():
+            return None
+        return replace(
+            earlier, unfiltered_data=tuple(each for each in earlier.unfiltered_data if each not in held)
+        )
+
+    def _trained_sets(self) -> tuple[TrainedSet, ...]:
+        if self.generator is not None:
+            return trained_sets(self.generator)
+        return tuple(TrainedSet(digest=each) for each in _recorded_verdict(self.loaded.path).unfiltered_data)
 
     def sample(self) -> list[Pixels]:
         """Return some images that show how this source frames its faces. They do not depend on a batch's options."""
@@ -165,6 +222,33 @@ class BatchSource:
         folder, record = run_folder(generator.path), training_record(self.stages)
         is_result = record is not None and record.artifact == generator.digest and bool(record.inputs)
         return folder if is_result or folder != generator.path.resolve().parent else None
+
+
+def may_hold_own_data(release_filter: CalibratedFilter | None) -> bool:
+    """Return whether a filter's reference may have images that the generator's own run trained on."""
+    if release_filter is None or isinstance(
+        release_filter, CombinedFilter
+    ):  # that has only data without privacy
+        return False
+    return release_filter.coverage.reference is not FilterReference.OTHER
+
+
+def _has_images(path: Path) -> bool:
+    with suppress(OSError, ExplainedError):
+        files = list_files(path, IngestStatistics(), LATEST_RULES)
+        return any(PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES for file in files)
+    return False
+
+
+def _recorded_verdict(images: Path) -> GeneratorVerdict:
+    """Return the verdict on the images of a folder, if `generate` or `produce` filled it."""
+    for path in (images / STAGE_FILE, images / BATCH_FILE, images.resolve().parent / BATCH_FILE):
+        with suppress(ExplainedError, KeyError, TypeError, ValueError):
+            folder = read_batch_file(path)
+            return GeneratorVerdict.of(
+                folder.content.get(VERDICT_FIELD), list(map(DescribedStage.of, folder.stages))
+            )
+    return GeneratorVerdict()
 
 
 def _was_generated(images: Path, is_wanted: Callable[[Mapping[str, str]], bool]) -> bool:

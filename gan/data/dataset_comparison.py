@@ -11,12 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from facechain.gan.json_files import read_document
-
+from .data_record import read_data_facts
 from .datasets import FaceSet, open_dataset
 from .ingest_statistics import COPY
-from .reading_rules import DATASET_FILE, recorded_rules
 from .reading_rules import FILES as FILES  # noqa: PLC0414 - a key of `dataset.json`
+from .reading_rules import recorded_rules
 
 IGNORED_DATASET_KEYS: Final = frozenset({FILES, "source"})
 """Keys of `dataset.json` that are ignored when checking whether two data sets are the same."""
@@ -30,10 +29,10 @@ def as_run_read(faces: FaceSet, run: Path) -> FaceSet:
     rules = recorded_rules(run) or faces.rules
     if rules is faces.rules:
         return faces
-    known = read_document(run / DATASET_FILE) or {}
+    known = read_data_facts(run) or {}
     found = faces.digest, len(set(faces.identities) - {""})
     has_other_pixels = faces.census.transparent and rules.fills_transparency != faces.rules.fills_transparency
-    is_same = found == (known["digest"], known.get("identities")) and not has_other_pixels
+    is_same = found == (known.get("digest"), known.get("identities")) and not has_other_pixels
     if faces.path is None or (is_same and not rules.joins_copies):
         return replace(faces, rules=rules)
     return open_dataset(faces.path, resolution=faces.resolution, rules=rules)

@@ -82,7 +82,7 @@ def recorded_rules(run: Path) -> ReadingRules | None:
     known = {}
     with suppress(OSError, ExplainedError):  # a file of this name may be another program's
         known = read_document(run / DATASET_FILE) or {}
-    if "digest" not in known:
+    if "digest" not in known and "heldout_share" not in known:
         return None
     files = known.get(FILES)
     return ReadingRules.recorded_as(files.get(READING_RULES) if isinstance(files, dict) else None)

@@ -18,15 +18,14 @@ from typing import Final
 
 from facechain.consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
 from facechain.consensus.base.hashing import sha256
-from facechain.gan.json_files import read_document
-from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders
 
+from .data_record import OPERATOR_FOLDER, TrainedSet, plain_digest
 from .datasets import FaceSet
 from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of a run's layout
 
-LIST_FILE: Final = Path("operator-only", "training-images.bin")
+LIST_FILE: Final = Path(OPERATOR_FOLDER, "training-images.bin")
 _FORMAT: Final = b"facechain-training-images-1\n"
 _HASH_BYTES: Final = 16
 _ADVICE: Final = "Resized and re-encoded copies are not recognised. For --reference, use the same files that you used for `train`"
@@ -71,7 +70,7 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine
     The faces are compared with the list of training images in the folder `run`. Without such a list, only the
     hash of the whole data set can be compared. `digest` is that hash, as the model's records state it.
     """
-    digests = {digest, None if run is None else _plain_digest(run)} - {None}
+    digests = {digest, None if run is None else plain_digest(run)} - {None}
     text = "the reference set includes all of the training data"
     text += f" of this run; {START_DATA} is not covered" if is_fine_tuned else ""
     complete = Coverage(reference=FilterReference.ALL, text=text, is_fine_tuned=is_fine_tuned)
@@ -97,6 +96,15 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine
     return Coverage(reference=FilterReference.OTHER, text=f"{text}. {_ADVICE}")
 
 
+def holds_all_of(faces: FaceSet, trained: TrainedSet) -> bool:
+    """Return whether `faces` are known to include every image of `trained` that was learned."""
+    run = Path(trained.run) if trained.run and plain_digest(Path(trained.run)) == trained.digest else None
+    return (
+        coverage_of(faces, run=run, digest=trained.digest, is_fine_tuned=False).reference
+        is FilterReference.ALL
+    )
+
+
 def count_trained_on(faces: FaceSet, run: Path) -> int | None:
     """Return how many of a run's training images are among `faces`, or None if its list is missing or damaged."""
     rows = _read_list(run)
@@ -112,16 +120,6 @@ def _count_present(rows: list[bytes], faces: FaceSet) -> int:
 
 def _pixel_hashes(faces: FaceSet) -> list[bytes]:
     return [sha256(image.tobytes())[:_HASH_BYTES] for image in faces.images]
-
-
-def _plain_digest(run: Path) -> str | None:
-    """Return the unsalted digest of the training data from the run's `dataset.json`, or None.
-
-    The provenance records of a differentially private run contain only a salted hash of this digest.
-    """
-    with suppress(OSError, KeyError, ExplainedError):
-        return str((read_document(run / DATASET_FILE) or {})["digest"])
-    return None
 
 
 def _read_list(run: Path) -> list[bytes]:

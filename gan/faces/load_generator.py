@@ -27,8 +27,8 @@ from facechain.gan.provenance_records import (
     without_plain_digests,
 )
 from facechain.media.built_in_generators import (
-    CELEBA_32,
     GENERATORS,
+    PORTRAITS,
 )
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import FILE_FORMAT, NEUTRAL_MODEL_NAME
@@ -52,7 +52,7 @@ ASSETS = Path(__file__).parents[1] / "assets"
 EARLIER = ASSETS / "earlier"
 """Folder with the generators of earlier releases, named by hash, so that their images can still be reproduced."""
 SAFETENSORS_FILE: Final = "generator.safetensors"
-DEFAULT_GENERATOR: Final = CELEBA_32.name
+DEFAULT_GENERATOR: Final = PORTRAITS.name
 BUILT_IN: Final = {generator.name: generator.file for generator in GENERATORS}
 """The file of each generator that ships with the package, by its name."""
 _PICKLE_STARTS: Final = (b"\x80", b"PK")

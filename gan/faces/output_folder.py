@@ -25,6 +25,7 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import FORMAT as STAGES_FORMAT
 from facechain.gan.provenance_records import StageRecord
+from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
@@ -118,9 +119,11 @@ def write_terms(out: Path, terms: ImageTerms | None) -> None:
         write_file(out / TERMS_FILE, terms.text().encode())
 
 
-def record_hashes(out: Path, *, has_table: bool) -> None:
-    """Add to `stage.json` the hashes by which a later run knows that the user has changed nothing."""
+def record_hashes(out: Path, *, has_table: bool, verdict: GeneratorVerdict | None = None) -> None:
+    """Add to `stage.json` any verdict, and the hashes by which a later run knows that the user has changed nothing."""
     content = parse_json((out / STAGE_FILE).read_bytes())
+    if verdict is not None:
+        content[VERDICT_FIELD] = verdict.to_json()
     hashes = {"stages": _hash_of_stages(content)}
     if has_table:
         hashes[METADATA_FILE] = _hash_of_file(out / METADATA_FILE)
@@ -146,7 +149,12 @@ def _leftovers(out: Path) -> list[str]:
 
 
 def _is_stage_file(path: Path, stages: Mapping[str, Any]) -> bool:
-    if stages.keys() - {"format", "stages", HASHES_FIELD} or path.read_bytes() != canonical_json(stages):
+    if stages.keys() - {
+        "format",
+        "stages",
+        HASHES_FIELD,
+        VERDICT_FIELD,
+    } or path.read_bytes() != canonical_json(stages):
         return False
     if HASHES_FIELD in stages:
         return bool(stages[HASHES_FIELD]["stages"] == _hash_of_stages(stages))

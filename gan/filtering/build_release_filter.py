@@ -13,13 +13,16 @@ from typing import Any, Self, TypeAlias
 import numpy as np
 from threadpoolctl import threadpool_limits
 
+from facechain.consensus.audit.privacy_claims import START_DATA
+from facechain.consensus.base.display import counted
+from facechain.gan.data.data_record import TrainedSet
 from facechain.gan.data.datasets import FaceSet, open_dataset, split_by_identity
 from facechain.gan.data.face_framing import SquareCrop, framed_like_celeba_32
 from facechain.gan.data.framing_check import sample_by_hash, sample_of
 from facechain.gan.data.identities import PeopleRule, PeopleSource
 from facechain.gan.data.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.data.thumbnails import THUMBNAIL_SIDE
-from facechain.gan.data.training_files import coverage_of
+from facechain.gan.data.training_files import Coverage, coverage_of, holds_all_of
 from facechain.gan.errors import FilterError
 from facechain.gan.faces.training_framing import portrait_views
 from facechain.gan.recognition.face_reader import FaceReader, sample_images
@@ -27,11 +30,12 @@ from facechain.gan.recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecog
 from facechain.gan.recognition.real_people import Progress
 from facechain.media.faces.detection import yunet
 
+from .combined_filter import CombinedFilter
+from .near_copy_filter import NearCopyFilter
 from .recognizer_filter import RecognizerFilter
-from .reference_size import advising_on_size
-from .release_filter import ReferenceFilter, compared_side
+from .release_filter import ReferenceFilter, TooFewFacesError, compared_side
 
-CalibratedFilter: TypeAlias = ReferenceFilter | RecognizerFilter
+CalibratedFilter: TypeAlias = ReferenceFilter | RecognizerFilter | CombinedFilter
 
 FACE_SIDE_MAX = 256
 """The largest size at which real faces are kept for the face recogniser, which sees 150 pixels of each."""
@@ -39,11 +43,13 @@ CALIBRATION_SHARE = 0.125
 """The share of the people on whom the threshold is measured, if the model held none out."""
 FIRST_VERSION = 1
 INNER_FACE_VERSION = 3
-VERSION = 3
+SMALL_SET_VERSION = 4
+VERSION = 4
 """The version of the filter's rules.
 
 Version 2 cuts CelebA's frames for celeba-32, finds moved copies by their pixels, and gives a recogniser every face.
 Version 3 also compares inner faces, and checks more closely whether the reference can be compared.
+Version 4 works without calibration if there are too few faces, and covers the data of earlier runs.
 """
 
 
@@ -107,6 +113,14 @@ class ReferenceFaces:
     """Whether the images are those of the built-in generator celeba-32. That follows from the batch's source."""
     version: int = VERSION
     """A stopped run keeps its version, so that all its images pass the same filter."""
+    also: tuple[ReferenceFaces, ...] = field(default=(), compare=False)
+    """Further data sets, each with a filter of its own. The filter's digest covers them."""
+    is_inherited: bool = field(default=False, compare=False)
+    """Whether `path` is the data of a run from which the generator's training started, and not its own."""
+    trained_sets: tuple[TrainedSet, ...] = field(default=(), compare=False)
+    """The data sets that the generator learned without privacy. The filter notes which of them it holds."""
+    is_default: bool = field(default=False, compare=False)
+    """Whether the faces were found through the generator's run, and not named by the user."""
 
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
@@ -115,9 +129,29 @@ class ReferenceFaces:
 
         `on_image` is called with the number of images read so far, and `on_progress` during a recogniser's work.
         """
-        if self.recognition is None:
-            return self.open_built_in_filter(on_image)
-        return self.open_recognizer_filter(on_image, on_progress)
+        parts = [each._open_alone(on_image, on_progress) for each in (self, *self.also)]  # noqa: SLF001 - instances of this class
+        if self.is_inherited:
+            return CombinedFilter(parts, Coverage(text=f"the reference set is {START_DATA}"))
+        if not self.also:
+            return parts[0]
+        own = parts[0].coverage
+        text = (
+            own.text
+            if own.warnings
+            else f"the reference set has the data of this run and of {counted(len(self.also), 'earlier run')}"
+        )
+        return CombinedFilter(parts, replace(own, text=text))
+
+    def _open_alone(
+        self, on_image: Callable[[int], object] | None, on_progress: Progress
+    ) -> ReferenceFilter | RecognizerFilter:
+        if self.recognition is not None:
+            try:
+                return self.open_recognizer_filter(on_image, on_progress)
+            except TooFewFacesError:
+                if self.version < SMALL_SET_VERSION:
+                    raise
+        return self.open_built_in_filter(on_image)
 
     def open_built_in_filter(self, on_image: Callable[[int], object] | None = None) -> ReferenceFilter:
         """Do what `open_filter` does, with the comparison that `kind` names."""
@@ -128,22 +162,35 @@ class ReferenceFaces:
             rules=self.rules,
         )
         views = self._views(faces)
-        release_filter = calibrate_filter(
-            views[0],
-            holdout_share=self.holdout_share,
-            false_match_rate=self.false_match_rate,
-            kind=self.kind,
-            people=self.people,
-        )
+        release_filter = self._calibrated(views[0])
+        is_small = isinstance(release_filter, NearCopyFilter)
         with threadpool_limits(limits=1):
             if views[-1] is not views[0]:
                 release_filter.add_views(views[-1].images)
-            if self.kind == "pixels" and self.version > FIRST_VERSION:
+            if (self.kind == "pixels" or is_small) and self.version > FIRST_VERSION:
                 release_filter.add_moved_copies([view.images for view in views])
-            if self.kind == "pixels" and self.version >= INNER_FACE_VERSION:
+            if self.kind == "pixels" and not is_small and self.version >= INNER_FACE_VERSION:
                 release_filter.add_inner_faces(views)
+        if self.recognition is not None or (is_small and self.kind != "pixels"):
+            release_filter.warnings.append(
+                "there are too few faces to calibrate a face recogniser, so only copies of the photographs are rejected"
+            )
         self._note_reference(release_filter, faces, views)
         return release_filter
+
+    def _calibrated(self, faces: FaceSet) -> ReferenceFilter:
+        try:
+            return calibrate_filter(
+                faces,
+                holdout_share=self.holdout_share,
+                false_match_rate=self.false_match_rate,
+                kind=self.kind,
+                people=self.people,
+            )
+        except TooFewFacesError:
+            if self.version < SMALL_SET_VERSION:
+                raise
+            return NearCopyFilter(faces)
 
     def open_recognizer_filter(
         self, on_image: Callable[[int], object] | None, on_progress: Progress
@@ -159,10 +206,7 @@ class ReferenceFaces:
             calibration_split(faces, holdout_share=self.holdout_share, people=self.people),
             self.false_match_rate,
         )
-        advice = advising_on_size(
-            split, share=self.holdout_share or CALIBRATION_SHARE, rate=rate, has_recognizer=True
-        )
-        with threadpool_limits(limits=1), advice:
+        with threadpool_limits(limits=1):
             views = self._views(faces)
             found = RecognizerFilter(
                 reader,
@@ -177,12 +221,17 @@ class ReferenceFaces:
         self._note_reference(found, faces, views)
         return found
 
-    def _note_reference(self, release_filter: CalibratedFilter, faces: FaceSet, views: list[FaceSet]) -> None:
+    def _note_reference(
+        self, release_filter: ReferenceFilter | RecognizerFilter, faces: FaceSet, views: list[FaceSet]
+    ) -> None:
         release_filter.samples = [sample_of(view.images) for view in views]
         if self.version >= INNER_FACE_VERSION:
             release_filter.hashed_samples = [sample_by_hash(view.images) for view in views]
         release_filter.coverage = coverage_of(
             faces, run=self.training_run, digest=self.training_digest, is_fine_tuned=self.is_fine_tuned
+        )
+        release_filter.held_sets = frozenset(
+            each.digest for each in self.trained_sets if each.digest and holds_all_of(faces, each)
         )
         release_filter.warnings += release_filter.coverage.warnings
 
@@ -194,19 +243,21 @@ class ReferenceFaces:
             return [framed_like_celeba_32(self.path, faces)]
         return [faces]
 
-    def earlier_forms(self) -> Iterator[Self]:
-        """Yield the filters that earlier releases built for the same command, the newest first."""
+    def earlier_forms(self) -> Iterator[Self | None]:
+        """Yield the filters that earlier releases built for the same command, the newest first. None is no filter."""
+        if self.is_default:
+            yield None
         rules = ReadingRules.SECOND if self.rules is ReadingRules.THIRD else self.rules
-        for version in range(self.version, FIRST_VERSION - 1, -1):
-            if (version, rules) != (self.version, self.rules):
-                yield replace(self, version=version, rules=rules)
+        for version in range(min(self.version, SMALL_SET_VERSION) - 1, FIRST_VERSION - 1, -1):
+            yield replace(self, version=version, rules=rules, also=())
 
     def to_json(self) -> dict[str, Any]:
         saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
-        del (
-            saved["training_run"],
-            saved["is_fine_tuned"],
-        )  # no decision of a worker or a stopped run depends on them
+        for name in ("training_run", "is_fine_tuned", "trained_sets", "is_default"):
+            del saved[name]  # no decision of a worker or a stopped run depends on them
+        del saved["also"], saved["is_inherited"]
+        if self.also or self.is_inherited:
+            saved |= {"also": [each.to_json() for each in self.also], "is_inherited": self.is_inherited}
         if saved.pop("rules") is not ReadingRules.FIRST:
             saved[READING_RULES] = int(self.rules)
         if files := saved.pop("recognition"):
@@ -219,6 +270,7 @@ class ReferenceFaces:
         values["rules"] = ReadingRules.recorded_as(values.pop(READING_RULES, None))
         if values.setdefault("version", FIRST_VERSION) not in range(FIRST_VERSION, VERSION + 1):
             raise ValueError(f"its release filter has an unknown version, {values['version']!r}")
+        values["also"] = tuple(map(cls.from_json, saved.get("also", ())))
         values["crop"] = saved["crop"] and SquareCrop.parse(saved["crop"])
         if files := saved.get("recognition"):
             values["recognition"] = RecognizerFiles(
@@ -243,10 +295,7 @@ def calibrate_filter(
     differ in the last bits.
     """
     training, held_out = calibration_split(faces, holdout_share=holdout_share, people=people)
-    advice = advising_on_size(
-        (training, held_out), share=holdout_share or CALIBRATION_SHARE, rate=false_match_rate
-    )
-    with threadpool_limits(limits=1), advice:
+    with threadpool_limits(limits=1):
         release_filter = FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
         release_filter.add_references(held_out)
         unnamed = ~np.isin(faces.names, (*training.names, *held_out.names))  # a rule may leave these out

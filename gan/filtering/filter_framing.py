@@ -18,6 +18,7 @@ from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.decode_image import fit
 from facechain.gan.data.framing_check import FOUND_MIN, Images, Reframing, framing_difference, sample_of
 
+from .combined_filter import CombinedFilter
 from .recognizer_filter import RecognizerFilter
 from .release_filter import ReferenceFilter
 
@@ -35,9 +36,15 @@ PLAIN_SHARES: Final = (0.02, 0.9)
 """The range of the plain pixels' share. Fewer change nothing, and more mean that the images themselves are all alike."""
 
 
-def check_framing(release_filter: ReferenceFilter | RecognizerFilter, generated: Images) -> None:
+def check_framing(
+    release_filter: ReferenceFilter | RecognizerFilter | CombinedFilter, generated: Images
+) -> None:
     """Set the filter's `framing_warning` if it could miss copies among images that are framed like `generated`."""
     if not len(generated):  # unreadable images are reported when they are checked
+        return
+    if isinstance(release_filter, CombinedFilter):
+        for part in release_filter.parts:
+            check_framing(part, generated)
         return
     is_recognizer = isinstance(release_filter, RecognizerFilter)
     if isinstance(release_filter, RecognizerFilter) and _finds_faces(release_filter, generated):

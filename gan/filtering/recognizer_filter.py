@@ -149,10 +149,11 @@ class RecognizerFilter:
 
     name = "top-1-recognizer-similarity"
     coverage = Coverage()
+    held_sets: frozenset[str] = frozenset()
     samples: Sequence[Sequence[Pixels]] = ()
     framing_warning: str | None = None
     hashed_samples: Sequence[Sequence[Pixels]] = ()
-    """These three are as in `ReferenceFilter`."""
+    """These are as in `ReferenceFilter`."""
 
     def __init__(
         self,

@@ -5,9 +5,9 @@ on. It also has a filter that compares pixels, which is built in memory from the
 written to disk. It compares large images by their thumbnails, so its cost does not depend on their size.
 
 That filter recognises copies and near copies of a photograph. It is a safety net, not a proof: at 32x32 it
-seldom recognises *another* photograph of the same person. The batch's provenance states the measured rate,
-and `face_recognition_filter` and `recognizer_filter` do better. Only aggregates are published, never the decision for a
-single image.
+seldom recognises *another* photograph of the same person. The privacy report states the measured rate,
+and `face_recognition_filter` and `recognizer_filter` do better. Neither the threshold nor a rate
+is published, nor the decision for a single image.
 """
 
 from __future__ import annotations
@@ -91,10 +91,7 @@ class ReleaseFilter(Protocol):
         """Decide which of the uint8 images (N, H, W, 3) may be released."""
 
     def facts(self) -> dict[str, object]:
-        """Return the filter's thresholds and measured error rates, which are published in the batch's provenance.
-
-        They reveal nothing about any single face.
-        """
+        """Describe the filter. A batch's provenance has all of this except the `FILTER_MEASUREMENTS`."""
 
 
 class ImageEmbedder(Protocol):
@@ -221,6 +218,8 @@ class ReferenceFilter:
     """
 
     coverage = Coverage()
+    held_sets: frozenset[str] = frozenset()
+    """The digests of the generator's training sets that the reference includes in full."""
     samples: Sequence[Sequence[Pixels]] = ()
     """Some real images in each framing that is compared, with which `filter_framing` tests the filter."""
     framing_warning: str | None = None

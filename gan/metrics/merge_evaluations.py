@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.consensus.audit.privacy_claims import DATA_DIGEST, WITHHELD
+from facechain.gan.data.data_record import OPERATOR_FOLDER
 from facechain.gan.errors import CheckpointError, ReportError
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, find_generator
@@ -132,13 +133,18 @@ def is_registered_from(folder: Path, loaded: AnyGenerator) -> bool:
     return folder.resolve() == loaded.path.parent.resolve()
 
 
+def evaluation_folder(out: Path) -> Path:
+    """Return the folder with the results of `evaluate --out`. In a private run, that is the operator's folder."""
+    return out / OPERATOR_FOLDER if (out / OPERATOR_FOLDER / REPORT_FILE).is_file() else out
+
+
 def read_earlier(folder: Path) -> dict[str, Any]:
     """Return the JSON results that an earlier `facechain evaluate --out` saved in `folder`.
 
     Raises:
         ReportError: the file with the results is missing or damaged.
     """
-    document = read_document(folder / REPORT_FILE)
+    document = read_document(evaluation_folder(folder) / REPORT_FILE)
     if document is None:
         raise ReportError(f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing")
     return document

@@ -12,9 +12,9 @@ from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.decode_image import RESIZER
 from facechain.gan.errors import DatasetError
 from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.provenance_records import find_label, make_record, read_stages, write_stages
+from facechain.gan.faces.measurements import open_measurement_folder, with_measurements
+from facechain.gan.provenance_records import find_label, make_record, write_stages
 from facechain.gan.training.train_generator import TrainingRun
-from facechain.media.dataset.layout import STAGE_FILE
 
 from .frechet import METRIC, extract_features, frechet_distance, open_extractor
 from .frechet import RESIZER as FEATURE_RESIZER
@@ -52,11 +52,11 @@ def assess_run(
 
     As a baseline, the distance between training faces and held-out faces is measured too. Each of the three
     sets has as many faces as `evaluated_count` allows, whose errors this function raises too. It appends an
-    `evaluation` record to the run's `stage.json`, and returns the figures. `on_images` is called often, also with
+    `evaluation` record to the run's measurements, and returns the figures. `on_images` is called often, also with
     0, and may raise an error to stop.
     """
     count = evaluated_count(count, training=run.training_images, held_out=run.heldout_images)
-    loaded, _ = open_any_generator(run.folder / run.result_file)
+    loaded, stages = open_any_generator(run.folder / run.result_file)
     renderer = open_renderer(loaded, run.trainer.device, seed=EVALUATION_SEED)
     generated = []
     for _, pixels in renderer.render(range(count)):
@@ -78,11 +78,11 @@ def assess_run(
         "resizer": f"{RESIZER}, {FEATURE_RESIZER}",
         "heldout_share": run.holdout_share,
     }
-    before = read_stages(run.folder / STAGE_FILE)
+    before = with_measurements(loaded, stages)
     model = find_label(before, StageType.TRAINING)
     record = make_record(StageType.EVALUATION, METRIC, facts, source=model)
     by_label = {stage.label: stage for stage in (*before, record)}  # a finished run may be measured again
-    write_stages(run.folder, list(by_label.values()))
+    write_stages(open_measurement_folder(run.folder, loaded), list(by_label.values()))
     return facts
 
 

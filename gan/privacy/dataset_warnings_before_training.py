@@ -14,11 +14,8 @@ import numpy as np
 from facechain.gan.data.aligned_crops import RESOLUTION_MIN
 from facechain.gan.data.datasets import FaceSet, people_of
 from facechain.gan.data.framing_check import ALIGNED, framing_difference
-from facechain.gan.errors import FilterError
-from facechain.gan.filtering.build_release_filter import calibration_split
-from facechain.gan.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE, check_calibration_faces
 from facechain.gan.model.config import PrivacyUnit
-from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE, TrainingRun
+from facechain.gan.training.train_generator import TrainingRun
 
 from .attack_metrics import MIN_PEOPLE
 
@@ -46,21 +43,9 @@ def data_warnings(faces: FaceSet, unit: PrivacyUnit, *, checks_framing: bool = T
 
 
 def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
-    """Yield notes for the user on whether the run's data set, `faces`, will suffice for two later commands.
-
-    They are `facechain privacy-report` and `facechain produce --reference`, which both read the data set
-    again.
-    """
-    share = (
-        ""
-        if run.holdout_share in {0, DEFAULT_HOLDOUT_SHARE}
-        or _filter_refusal(run, faces, DEFAULT_HOLDOUT_SHARE) is None
-        else f", and produce needs --holdout-share {run.holdout_share:g}"
-    )
-    yield (
-        f"do not change the data set ({faces.source}): "
-        f"privacy-report and produce --reference will read it again{share}"
-    )
+    """Yield notes for the user on the later commands that read the run's data set, `faces`, again."""
+    readers = "privacy-report" if run.config.privacy.active else "privacy-report and produce"
+    yield f"do not move or change the data set ({faces.source}): {readers} will read it again"
     training, held_out = (len(np.unique(people_of(side))) for side in (run.training, run.held_out))
     if min(training, held_out) < MIN_PEOPLE:
         yield (
@@ -69,14 +54,3 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
         )
     elif not (any(run.training.identities) or any(run.held_out.identities)):
         yield "privacy-report will test only individual images, because no people are named"
-    if error := _filter_refusal(run, faces, run.holdout_share if share else DEFAULT_HOLDOUT_SHARE):
-        yield f"produce --reference will refuse this data set with these settings: {error}. Without --reference, a batch has no release filter"
-
-
-def _filter_refusal(run: TrainingRun, faces: FaceSet, holdout_share: float) -> FilterError | None:
-    try:
-        sides = calibration_split(faces, holdout_share=holdout_share, people=run.config.people)
-        check_calibration_faces(*sides, DEFAULT_FALSE_MATCH_RATE)
-    except FilterError as error:
-        return error
-    return None

@@ -1,9 +1,9 @@
 """Report what a trained generator reveals about its training faces.
 
 The report covers the differential privacy guarantee, the results of attacks, and the release filter, which
-rejects generated images that resemble a training face. Its summary statistics are appended to the run's
-`stage.json` as a `privacy` record. They are computed from the training faces with no noise added, so a
-differential privacy guarantee does not cover them (docs/training-privacy.md).
+rejects generated images that resemble a training face. Its summary statistics become a `privacy` record of the run.
+They are computed from the training faces with no noise added, so a differential privacy guarantee does not cover
+them, and a private run keeps them for its operator (docs/training-privacy.md).
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from facechain.consensus.audit.privacy_claims import (
     epsilon_warning,
 )
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.data_record import RECORD_FILE, read_data_facts
 from facechain.gan.data.dataset_comparison import describe_split_fault
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.framing_check import framing_difference
@@ -33,13 +34,13 @@ from facechain.gan.device import Device
 from facechain.gan.errors import FilterError, MissingPackageError, PrivacyError
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator, run_folder
+from facechain.gan.faces.measurements import open_measurement_folder, with_measurements
 from facechain.gan.filtering.release_filter import (
     DEFAULT_FALSE_MATCH_RATE,
     ReferenceFilter,
     framing_facts,
     unnamed_caveat,
 )
-from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import (
     GENERATOR_FILE,
     LoadedGenerator,
@@ -205,9 +206,13 @@ def data_of_run(folder: Path) -> dict[str, str]:
         PrivacyError: the folder has neither a `dataset.json` nor a provenance record for its data set.
     """
     folder = _run_of(folder)
-    path = folder / DATASET_FILE
-    known = read_document(path)
+    known = read_data_facts(folder)
     if known is not None:
+        if "digest" not in known:
+            raise PrivacyError(
+                f"{folder / RECORD_FILE}, which identifies the run's training data, is missing or unreadable",
+                advice="run `facechain train --resume` on that folder to create that file again",
+            )
         return {key: str(value) for key, value in known.items()}
     for record in read_stages(folder / STAGE_FILE):
         if record.stage_type is StageType.DATASET:
@@ -279,7 +284,7 @@ def report_on(
         measured=measured,
         missing=(*uncalibrated, *missing, *more, *unverified),
         sheet=sheet,
-        stage=write_stages(folder, [*kept, record]),
+        stage=write_stages(open_measurement_folder(folder, loaded), [*kept, record]),
         person=person_guarantee(guarantee, faces, training),
         tests_copying=neighbours.is_conclusive and framing_warning is None,
         framing_warning=framing_warning,
@@ -324,7 +329,7 @@ def _records_of(folder: Path) -> tuple[StageRecord, ...]:
             f"{folder / STAGE_FILE} describes a different generator from {generator.path}",
             advice=f"to measure a checkpoint, specify its folder in {_run_of(folder) / 'checkpoints'}",
         )
-    return stages
+    return with_measurements(generator, stages)
 
 
 def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) -> FaceSet:

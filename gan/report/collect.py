@@ -20,9 +20,11 @@ from facechain.gan.faces.checkpoint_records import CONFIG_FILE
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import ASSETS, open_generator, run_folder
+from facechain.gan.faces.measurements import with_measurements, without_filter_figures
 from facechain.gan.json_files import PNG_BYTES_MAX, read_bounded, read_document
 from facechain.gan.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
+from facechain.gan.metrics.merge_evaluations import evaluation_folder
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
 from facechain.gan.provenance_records import StageRecord, read_stages, without_plain_digests
 from facechain.gan.training.train_generator import (
@@ -158,7 +160,9 @@ class ReportData:
 
         Return None if the receipt from submitting the batch does not list the record.
         """
-        return self.anchored.get(identity(record))
+        return self.anchored.get(identity(record)) or self.anchored.get(
+            identity(without_filter_figures(record))
+        )
 
     @property
     def heights(self) -> tuple[int, ...]:
@@ -181,7 +185,7 @@ def gather(sources: Sources) -> ReportData:
     """
     run, batch = sources.run, sources.batch
     _check_folders(sources)
-    folder = sources.evaluation if sources.evaluation is not None else run
+    folder = evaluation_folder(sources.evaluation or run)
     document = read_document(folder / REPORT_FILE)
     described = None if batch is None else read_batch_file(batch / BATCH_FILE, ReportError)
     batch_json = None if described is None else described.content
@@ -273,7 +277,7 @@ def _clustered(batch: Path, stages: Sequence[StageRecord]) -> ClusteringTime | N
 def _check_folders(sources: Sources) -> None:
     wanted = (
         ("run", sources.run, GENERATOR_FILE),
-        ("evaluation", sources.evaluation, REPORT_FILE),
+        ("evaluation", sources.evaluation and evaluation_folder(sources.evaluation), REPORT_FILE),
         ("batch", sources.batch, BATCH_FILE),
         ("ablation", sources.ablation, ABLATION_FILE),
     )
@@ -291,14 +295,21 @@ def _stages(
     generator.
     """
     generator = generator_hash(sources.run)
-    kept = read_stages(sources.run / STAGE_FILE)
-    folder = sources.evaluation or sources.run
+    kept = with_measurements(
+        load_generator(sources.run / GENERATOR_FILE), read_stages(sources.run / STAGE_FILE)
+    )
+    folder = evaluation_folder(sources.evaluation or sources.run)
     measured = read_stages(folder / STAGE_FILE)
     check_evaluation(sources.run, None, kept, generator=generator)
     check_evaluation(folder, document, measured, generator=generator)
     if sources.batch is not None:
         check_batch(sources.batch, made, generator=generator)
     records = without_plain_digests((*kept, *measured, *made))
+    # A batch has the privacy report without the filter's figures. The page shows the whole report, and only once.
+    shortened = {
+        identity(short): record for record in records if (short := without_filter_figures(record)) != record
+    }
+    records = tuple(shortened.get(identity(record), record) for record in records)
     return tuple({identity(record): record for record in records}.values())
 
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import numpy as np
 
+from facechain.gan.data.data_record import read_data_facts
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.errors import ReportError
-from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
-from facechain.gan.training.train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.gan.training.training_data import TrainingData
 
 
@@ -29,7 +29,7 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
     loaded = load_generator(run / GENERATOR_FILE)
     faces = open_faces(loaded.config.generator.resolution).named_by(loaded.config.people)
     known = TrainingData.of(loaded)
-    if own := read_document(run / DATASET_FILE):
+    if own := read_data_facts(run):
         share = own.get("heldout_share", known.holdout_share)
         known = replace(known, digest=own.get("digest"), holdout_share=share)
     if known.digest not in {None, faces.digest}:

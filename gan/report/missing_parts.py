@@ -11,7 +11,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.system.command_lines import quote_word
 
 from .possible_steps import EVALUATED_MAX, estimated_steps
-from .run_commands import OUTSIDE_OF_EPSILON, UNKNOWN_DATA, RunCommands, command, unused_path
+from .run_commands import UNKNOWN_DATA, RunCommands, command, unused_path
 
 _NO_RUN: Final = Step("this needs the generator's run folder, which is not available")
 _TOO_FEW: Final = Step("this needs a run with more people, both in training and held out")
@@ -43,22 +43,11 @@ class ReportAdvice:
             return _NO_RUN
         if not (possible := estimated_steps(self.dataset)).has_privacy_report:
             return _TOO_FEW
-        return self._with_notice(self._then(self.commands.privacy_report(possible.filter_options)))
+        return self._then(self.commands.privacy_report(possible.report_options))
 
     def batch(self, *options: str) -> Step:
         out = unused_path(self.commands.sibling("-batch"))
-        filter_options = estimated_steps(self.dataset).filter_options if self._is_run else None
-        produce = self.commands.produce(out, filter_options)
-        step = self._then(Command(" ".join((produce, *options))), batch=out, receipt=None)
-        if filter_options is not None:
-            return self._with_notice(step)
-        if self._is_run:
-            return Step(
-                "the data set is too small for the release filter, so a batch may contain copies of training faces. "
-                "To make one for your own eyes, ",
-                step,
-            )
-        return step
+        return self._then(Command(" ".join((self.commands.produce(out), *options))), batch=out, receipt=None)
 
     def receipt(self) -> Step:
         batch = self.options.get("batch") or unused_path(self.commands.sibling("-batch"))
@@ -89,10 +78,6 @@ class ReportAdvice:
     @property
     def _is_run(self) -> bool:
         return isinstance(self.commands.generator, Path)
-
-    def _with_notice(self, step: Step) -> Step:
-        """Warn the operator of a private run. The warning comes first, so that `first_command_of` keeps it."""
-        return Step(f"{OUTSIDE_OF_EPSILON}. If you accept that, ", step) if self.commands.is_private else step
 
     def _then(self, first: Command, **options: Path | None) -> Step:
         return _explained(Step("run ", first, ", and then ", self._report(**options)))

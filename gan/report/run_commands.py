@@ -21,8 +21,7 @@ from facechain.gan.json_files import read_document
 from facechain.system.command_lines import join_words
 
 UNKNOWN_DATA: Final = "FACES"
-"""Stands for the real faces in a command, where their path is not known. A run does not record it."""
-OUTSIDE_OF_EPSILON: Final = "a privacy report and the release filter's threshold are registered with a batch, although ε does not cover them"
+"""Stands for the real faces in a command, where their path is not known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,7 +37,7 @@ class RunCommands:
 
     @property
     def registers_evaluation(self) -> bool:
-        """Whether `evaluate` is advised to write into the run folder, from which the next batch registers the result."""
+        """Whether the next batch registers an evaluation in `evaluation_folder`."""
         return isinstance(self.generator, Path) and not self.is_private
 
     def sibling(self, suffix: str) -> Path:
@@ -51,10 +50,14 @@ class RunCommands:
 
     def evaluation_folder(self) -> Path:
         """Return the folder for a new evaluation."""
-        return Path(self.generator) if self.registers_evaluation else unused_path(self.sibling("-evaluation"))
+        return (
+            Path(self.generator)
+            if isinstance(self.generator, Path)
+            else unused_path(self.sibling("-evaluation"))
+        )
 
     def outside_evaluation(self, digest: bytes) -> Path | None:
-        """Return the newest of the folders that `evaluation_folder` gave, if the generator with this hash has one."""
+        """Return the newest evaluation of the generator with this hash in a folder such as `run-evaluation`, if there is one."""
         first = self.sibling("-evaluation")
         files = first.parent.glob(f"{glob.escape(first.name)}*/evaluation.json")
         for file in sorted(files, key=lambda file: -file.stat().st_mtime):
@@ -67,17 +70,12 @@ class RunCommands:
         words = ("--generator", self._name, "--data", self._data, *options, "--out", out)
         return command("evaluate", *words, *self._device)
 
-    def privacy_report(self, filter_options: Sequence[str] | None = ()) -> Command:
-        """Return the command for a privacy report, at the false-match rate among the options of `produce`."""
-        rate = (pair for pair in itertools.pairwise(filter_options or ()) if pair[0] == "--false-match-rate")
-        return command("privacy-report", self._name, "--data", self._data, *next(rate, ()), *self._device)
+    def privacy_report(self, options: Sequence[str] = ()) -> Command:
+        return command("privacy-report", self._name, "--data", self._data, *options, *self._device)
 
-    def produce(self, out: Path, filter_options: Sequence[str] | None = ()) -> Command:
-        """Return the command that makes a batch without submitting it. With None, it has no release filter."""
-        reference = () if filter_options is None else ("--reference", self._data, *filter_options)
-        return command(
-            "produce", "--generator", self._name, *reference, "--no-submit", "--out", out, *self._device
-        )
+    def produce(self, out: Path) -> Command:
+        """Return the command that makes a batch without submitting it."""
+        return command("produce", "--generator", self._name, "--no-submit", "--out", out, *self._device)
 
     def report(self, **paths: Path | str | int | None) -> Command:
         """Return the command for a report. Each of `paths` that is not None becomes the option of that name."""

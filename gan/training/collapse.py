@@ -21,6 +21,8 @@ COLLAPSED_CHECKPOINTS = 2
 """Training is aborted when the generated samples show mode collapse at this many checkpoints in a row."""
 GRACE_IMAGES = 20_000
 """Mode collapse is ignored during the first this many training images, as a new generator varies little."""
+TYPICAL_VARIETY: Final = 64.0
+"""The `variety` of ordinary aligned faces, such as those of CelebA. It stands in for that of a private run's faces."""
 DISTINCT_SAMPLE: Final = 64
 DISTINCT_SIDE: Final = 32
 """How many images are compared for `Distinctness`, and at what size at most. Its limits hold only for these."""

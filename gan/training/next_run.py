@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
+from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE
 from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
 from facechain.gan.model.config import Family, TrainingConfig, to_json
@@ -22,7 +23,7 @@ from facechain.gan.model.presets import PRESETS
 from .collapse import GRACE_IMAGES
 from .run_verdict import LOW_VARIETY
 from .step import LOSS_NAMES
-from .train_generator import FEW_FACES_KEY, VARIETY_FILE, read_stats
+from .train_generator import read_stats
 
 HEALTHY_LOSS_MAX: Final = 100.0
 """The largest magnitude of a loss or score that counts as healthy.

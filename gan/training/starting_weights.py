@@ -17,9 +17,11 @@ import torch
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.data_record import TrainedSet, plain_digest
 from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.training_files import DATASET_FILE, LIST_FILE, count_trained_on
+from facechain.gan.data.training_files import LIST_FILE, count_trained_on
 from facechain.gan.errors import ConfigError, PrivacyError
+from facechain.gan.faces.lineage import trained_sets
 from facechain.gan.faces.load_generator import (
     BUILT_IN,
     built_in_ancestor,
@@ -74,6 +76,10 @@ class StartingWeights:
         """Return a copy of `config` that records the hashes of these pretrained weights as its starting point."""
         return replace(config, start_sha256=self.sha256, start_parts=self.parts)
 
+    def trained_sets(self) -> tuple[TrainedSet, ...]:
+        """Return the data sets that these weights learned without differential privacy."""
+        return tuple(each for source in self.sources or (self.generator,) for each in trained_sets(source))
+
     def check_public(self, private_digest: str) -> None:
         """Check that these pretrained weights did not come from the data set that a private run is meant to protect.
 
@@ -85,7 +91,7 @@ class StartingWeights:
         for folder in self.folders:
             stages = read_stages(folder / STAGE_FILE)
             digests = [stage.artifact.hex() for stage in stages if stage.stage_type is StageType.DATASET]
-            if private_digest in (*digests, (read_document(folder / DATASET_FILE) or {}).get("digest")):
+            if private_digest in (*digests, plain_digest(folder)):
                 raise PrivacyError(
                     f"the generator in {folder} was trained on this data set, so the stated ε would not "
                     "protect the data",

@@ -1,7 +1,7 @@
 """Train a generator, and keep everything that the run produces in one folder.
 
 RUN/config.json      the resolved configuration
-RUN/dataset.json     the training data's counts and digest, never a name or a face
+RUN/dataset.json     the training data's counts and, unless the run is private, its digest; never a name or a face
 RUN/stats.jsonl      one row of losses and speed per progress report
 RUN/losses.png       charts of those rows
 RUN/samples/*.png    grids of images from the weight-averaged generator, for fixed latents
@@ -10,6 +10,7 @@ RUN/tensorboard/     the same rows and grids as TensorBoard events
 RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
 RUN/ancestor.json    the built-in generator behind the starting weights, if those are another run's
 RUN/operator-only/training-images.bin   the hashes of the training images, for the release filter and later private runs
+RUN/operator-only/training-data.json    where the training data is, and its digest
 RUN/run.lock, RUN/run.hosts.lock   held by the process that trains into the folder
 RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
 """
@@ -36,6 +37,7 @@ from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.audit.privacy_claims import ARTIFACT_KIND, SALTED_COMMITMENT
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.data_name import DataName
+from facechain.gan.data.data_record import DataRecord, read_data_facts, read_data_record
 from facechain.gan.data.dataset_comparison import FILES, as_run_read, describe_split_fault, differences
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.data.decode_image import RESIZER
@@ -49,6 +51,7 @@ from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.checkpoint_records import CONFIG_FILE, model_name
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
+from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE
 from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
 from facechain.gan.model.checkpoints import (
@@ -84,7 +87,7 @@ from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.synced import make_folders, sync_files
 
-from .collapse import GRACE_IMAGES, CollapseWatch, Distinctness, variety
+from .collapse import GRACE_IMAGES, TYPICAL_VARIETY, CollapseWatch, Distinctness, variety
 from .distributed import ALONE, ProcessGroup
 from .fine_tune_on_feature_sums import AdaptingTrainer
 from .loop import Tick, train
@@ -98,8 +101,6 @@ from .tensorboard_log import EventLog
 
 STATS_FILE = "stats.jsonl"
 LOSSES_FILE = "losses.png"
-VARIETY_FILE = "variety.json"
-FEW_FACES_KEY: Final = "has_few_faces"
 SAMPLES = "samples"
 SAMPLE_COLUMNS = 8
 VARIETY_IMAGES = 1_000
@@ -214,9 +215,20 @@ class TrainingRun:
         self._has_state = newest is not None
         if group.leads:
             write_training_list(folder, self.training)
+            self._save_data_record(start, is_new=newest is None)
             keep_ancestor(folder, start if newest is None else None)
         self._rates: list[tuple[int, float]] = []
         self._events = EventLog(folder, images_seen=self.trainer.images_seen) if group.leads else None
+
+    def _save_data_record(self, start: StartingWeights | None, *, is_new: bool) -> None:
+        """Remember where the data is now, and what the starting weights had learned."""
+        record = None if is_new else read_data_record(self.folder)
+        record = record or DataRecord(digest=self._faces.digest, path=None, inherited=None)
+        if start is not None and start.sha256 == self.config.start_sha256:
+            record = replace(record, inherited=start.trained_sets())
+        if self._faces.path is not None:
+            record = replace(record, path=str(self._faces.path.resolve()))
+        record.save(self.folder)
 
     def _people_rule(self, config: TrainingConfig, faces: FaceSet, *, resume: bool) -> PeopleRule:
         """Return the rule by which this run decides who is in each image.
@@ -285,16 +297,11 @@ class TrainingRun:
     def _real_variety(self) -> float:
         """Measure how much real faces differ from each other, as the baseline for detecting mode collapse.
 
-        A differentially private run measures held-out faces, so that nothing about the training faces leaks.
+        A differentially private run takes a typical value, because its result may be published.
         """
-        if not self.config.privacy.active:
-            return variety(self.training.images[:VARIETY_IMAGES])
-        if not self.heldout_images:
-            raise PrivacyError(
-                "private training can be monitored only on held-out people, but none are held out",
-                advice="raise --holdout-share",
-            )
-        return variety(self.held_out.images[:VARIETY_IMAGES])
+        return (
+            TYPICAL_VARIETY if self.config.privacy.active else variety(self.training.images[:VARIETY_IMAGES])
+        )
 
     def _prepare(self, newest: Path | None) -> None:
         self.group.wait()
@@ -310,6 +317,8 @@ class TrainingRun:
                 **self._dataset_facts(),
                 FILES: self._faces.census.facts() | {READING_RULES: int(self._faces.rules)},
             }
+            if self.config.privacy.active:
+                del facts["digest"]
             write_file(self.folder / DATASET_FILE, canonical_json(self._data_name.added_to(facts)))
             return
         self._check_data()
@@ -317,7 +326,7 @@ class TrainingRun:
         self.trainer.restore(state)
         if PRIVATE_DATA in state and state[PRIVATE_DATA] != self._private_data():
             raise PrivacyError(
-                "the run was started with other people assigned to its images, and its noise must not be used "
+                "the run was started with other images, or other people assigned to them, and its noise must not be used "
                 "with different data",
                 advice="restore the original table of names and the run's secret folder, or start a new run",
             )
@@ -342,7 +351,11 @@ class TrainingRun:
 
     def _check_data(self) -> None:
         """Raise `ConfigError` if the data set differs from the one with which the run was started."""
-        known = read_document(self.folder / DATASET_FILE) or {}
+        known = read_data_facts(self.folder) or {}
+        if (
+            known and self.config.privacy.active
+        ):  # without `operator-only/`, the training state vouches for the data
+            known.setdefault("digest", self._faces.digest)
         expected, got = differences(known, self._dataset_facts())
         if expected:
             fault = describe_split_fault(known, self._faces)

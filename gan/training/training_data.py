@@ -1,7 +1,7 @@
 """Reads what is known about the data on which a generator was trained, and how it may be named in public.
 
-The run's `dataset.json` and the generator's stage records both describe that data. For a differentially private run,
-only the first has the data's plain digest, which must never be published.
+The run's own files and the generator's stage records both describe that data. For a differentially private run,
+only the former have the data's plain digest, which must never be published.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from typing import Final, Self
 
 from facechain.consensus.audit.privacy_claims import WITHHELD, data_commitment
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.data_record import read_data_facts
 from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.training_files import DATASET_FILE, count_trained_on
+from facechain.gan.data.training_files import count_trained_on
 from facechain.gan.faces.generation import AnyGenerator
 from facechain.gan.faces.load_generator import records_of, run_folder
 from facechain.gan.faces.onnx_generator import OnnxGenerator
-from facechain.gan.json_files import read_document
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.system.errors import ExplainedError
 
@@ -52,7 +52,7 @@ class TrainingData:
         known = {}
         if is_private:
             with suppress(OSError, ExplainedError):  # a file of this name may be another program's
-                known = read_document(run / DATASET_FILE) or {}
+                known = read_data_facts(run) or {}
         share = details.get("heldout_share", known.get("heldout_share"))
         return cls(
             run=run,

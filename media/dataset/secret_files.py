@@ -60,6 +60,10 @@ _FORMATS: Final = (
         _JSON + rb'(?=.*"digest": ?"[0-9a-f]{64}")(?=.*"heldout_share":)(?=.*"resizer":)',
         "a run's record of its training data, which lets someone confirm that an image was used for training",
     ),
+    (
+        _JSON + rb'[^{]*"format": ?"facechain-training-data-\d+"',
+        "a run's record of where its training data is, which also lets someone confirm that an image was used for training",
+    ),
     (_BATCH + rb'(?=[^{]*"public": ?false)', "the batch.json of a private batch"),
     *(
         (_JSON + rb'[^{]*"format": ?"facechain-%b-\d+"' % name, what)

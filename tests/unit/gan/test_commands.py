@@ -14,7 +14,7 @@ from facechain.cli.production.generate import generate
 from facechain.cli.production.produce import produce
 from facechain.cli.testnet.process import clean_environment
 from facechain.gan.device import CHOICES
-from facechain.gan.faces.load_generator import open_generator
+from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.presets import PRESETS
 from facechain.gan.training.run_lock import lock_run_folder
@@ -196,10 +196,10 @@ def test_produce_uses_the_embedded_generator_by_default_and_marks_name_it(
     batch = done("produce", *wanted, "--store", tmp_path / "store", "--micro-batch", "8")
     assert batch["filter"] == "none"
     told = json.loads((tmp_path / "batch/batch.json").read_text())
-    assert (told["width"], told["model"]) == (32, "training")
+    assert (told["width"], told["model"]) == (128, "training")
     for path in (tmp_path / "batch/images").iterdir():
         registration = read_marks(path.read_bytes())["manifest"]["registration"]
-        assert registration["generator"] == open_generator(None)[0].digest.hex()
+        assert registration["generator"] == open_any_generator("portraits")[0].digest.hex()
 
 
 def test_paper_preset_says_when_faces_appear_and_lists_its_deviations_in_a_dry_run(tmp_path: Path) -> None:

@@ -44,8 +44,7 @@ def test_the_printed_commands_lead_from_training_to_a_full_report(capsys, is_pri
         assert printed.err.splitlines()[-1].startswith("next: ")
         (words,) = commands_in(printed.err.splitlines()[-1])
     assert list(steps) == ["train", "evaluate", "privacy-report", "produce", "report"]
-    assert {"--reference", "--no-submit"} <= set(steps["produce"][0])
-    assert ("although ε does not cover them" in steps["train"][1].err) == is_private
+    assert "--no-submit" in steps["produce"][0]
     verdict = steps["privacy-report"][1].out
     assert verdict.startswith("VERDICT: ")
     assert "not measured  release filter" not in verdict
@@ -53,19 +52,15 @@ def test_the_printed_commands_lead_from_training_to_a_full_report(capsys, is_pri
     missing = [line for line in steps["report"][1].out.splitlines() if line.startswith("missing")]
     assert ["receipt" in line for line in missing] == [True]
     labels = {stage["label"] for stage in json.loads(Path("my run-batch/batch.json").read_text())["stages"]}
-    assert {"privacy", "filter", "clustering"} <= labels
-    assert ("evaluation" in labels) != is_private
+    measured = {"evaluation", "privacy", "filter"}
+    assert measured & labels == (set() if is_private else measured)
 
 
 def test_each_hint_of_a_report_adds_its_part_to_the_next_report(capsys):
     output(capsys, *TRAIN, "--dp-epsilon", "10")
     missing = output(capsys, "report", "my run")["missing"]
     for left in (3, 2, 1):
-        measure, report = commands_in(
-            missing[0]
-            .replace("--data FACES", "--data 'my faces.zip'")
-            .replace("--reference FACES", "--reference 'my faces.zip'")
-        )
+        measure, report = commands_in(missing[0].replace("--data FACES", "--data 'my faces.zip'"))
         output(capsys, *measure)
         missing = output(capsys, *report)["missing"]
         assert len(missing) == left

@@ -1,6 +1,5 @@
 """The release filter says how much of the training data it has, and how many faces it needs."""
 
-import re
 import shutil
 
 import numpy as np
@@ -9,7 +8,6 @@ from PIL import Image
 
 from facechain.gan.data.datasets import FaceSet, open_dataset
 from facechain.gan.data.training_files import LIST_FILE, coverage_of, write_training_list
-from facechain.gan.errors import FilterError
 from facechain.gan.filtering.build_release_filter import calibrate_filter
 
 ALL, PART = "all of the training data", "a part of the training data"
@@ -63,15 +61,3 @@ def calibrate(count, each, rate, share):
         images=PIXELS[:count], names=tuple(map(str, range(count))), identities=people, digest="", source=""
     )
     return calibrate_filter(faces, holdout_share=share, false_match_rate=rate)
-
-
-@pytest.mark.parametrize("count, each, rate", [(3, 1, 1e-4), (136, 1, 1e-4), (400, 1, 1e-5), (136, 4, 1e-5)])
-def test_as_many_faces_as_the_error_asks_for_are_enough(count, each, rate):
-    with pytest.raises(FilterError) as raised:
-        calibrate(count, each, rate, 0.125)
-    has, needed, least = map(int, re.findall(r"(\d+) faces", str(raised.value).replace(",", "")))
-    assert has == count
-    assert calibrate(needed, each, rate, 0.125).facts()["references"] == needed
-    assert calibrate(least, each, 1e-4, 0.5).facts()["references"] == least
-    with pytest.raises(FilterError):
-        calibrate(needed // 3, each, rate, 0.125)

@@ -232,5 +232,10 @@ def test_a_run_with_a_new_noise_key_removes_what_the_killed_attempt_wrote(start,
         and (earlier := tmp_path / "attempt" / path.relative_to(out)).exists()
         and earlier.read_bytes() == path.read_bytes()
     }
-    assert kept == {"config.json", "dataset.json", "training-images.bin"}  # no noise key affects these
+    assert kept == {
+        "config.json",
+        "dataset.json",
+        "training-images.bin",
+        "training-data.json",
+    }  # without noise
     assert (out / "samples" / "notes.txt").exists()

@@ -299,7 +299,8 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
         line for line in reported.stdout.splitlines() if "any attack, by the guarantee per identity" in line
     ]
     assert bound.split("identity")[1].split() == ["at", "most", f"{strict:.2%}", "at", "most", f"{loose:.2%}"]
-    privacy = read_stages(out / "stage.json")[-1]
+    assert read_stages(out / "stage.json")[-1].label == "training"
+    privacy = read_stages(out / "operator-only/stage.json")[-1]
     assert float(dict(privacy.details)["dp_tpr_at_most_at_fpr_0.01"]) == pytest.approx(loose, abs=1e-4)
     assert 0 <= float(dict(privacy.details)["verifier_accepts_generated"]) <= 1
     assert "private results" in dict(privacy.details)["dp_not_covered"]

@@ -39,12 +39,7 @@ def test_the_whole_way_without_names(tmp_path, capsys, cpu):
     data, folder, batch = write_folder(FACES, tmp_path / "data"), tmp_path / "run", tmp_path / "batch"
     tiny = ("--preset=tiny", "--images=8", "--holdout-share=0.5")
     _, said = command(capsys, "train", "--data", data, "--out", folder, *tiny)
-    for announced in (
-        "produce needs --holdout-share 0.5",
-        "only individual images",
-        "raise --false-match-rate",
-    ):
-        assert announced in said
+    assert "only individual images" in said
 
     report, _ = command(
         capsys, "privacy-report", folder, "--data", data, "--generated", 8, "--no-verifier", *RATE
@@ -64,7 +59,7 @@ def test_the_whole_way_without_names(tmp_path, capsys, cpu):
     records = map(StageRecord.from_json, json.loads((batch / "batch.json").read_text())["stages"])
     stages = {stage.stage_type: stage for stage in records}
     details = dict(stages[StageType.FILTER].details)
-    assert (details["features"], details["true_match_rate"]) == ("whitened-pca", "not measured")
+    assert details["features"] == "whitened-pca"
     assert details["reference_identities"] == "0"
     assert produced["warnings"] == [f"release filter: {details['unnamed_images']}"]
     assert "nobody is named, so held-out images may show training people" in privacy_line(
@@ -109,7 +104,7 @@ def test_train_warns_of_scenes_and_names_the_steps_that_will_refuse_them(tmp_pat
         capsys, "train", "--data", data, "--out", tmp_path / "run", "--preset=tiny", "--images=8", *options
     )
     assert trained["warnings"] == [NOT_ALIGNED]
-    for announced in (NOT_ALIGNED, "privacy-report will refuse", "produce --reference will refuse"):
+    for announced in (NOT_ALIGNED, "privacy-report will refuse"):
         assert announced in said
 
 

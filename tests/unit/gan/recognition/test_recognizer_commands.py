@@ -183,9 +183,9 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
         ("privacy-report set --data real --recognizer r.onnx --sheet real/s.png", "part of that data set"),
         ("privacy-report set --data real --recognizer real/labels.csv", "is not a face recogniser"),
         ("privacy-report real/p1 --data real --recognizer r.onnx", "inside the other"),
-        ("produce --images set --out b --recognizer r.onnx", "has no faces to compare with"),
+        ("produce --no-submit --out b --recognizer r.onnx", "has no faces to compare with"),
         (
-            "produce --images set --out b --recognizer r.onnx --reference real --filter face",
+            "produce --no-submit --out b --recognizer r.onnx --reference real --filter face",
             "cannot be combined",
         ),
     ],

@@ -1,4 +1,4 @@
-"""A report advises only commands that its run has enough faces for, and warns the operator of a private run."""
+"""A report advises only commands that its run has enough faces for."""
 
 import json
 import shutil
@@ -9,9 +9,9 @@ import pytest
 
 from facechain.gan.data.identities import PeopleRule
 from facechain.gan.portrait_training.labels import PortraitLabels
-from facechain.gan.report.missing_parts import ReportAdvice, first_command_of
+from facechain.gan.report.missing_parts import ReportAdvice
 from facechain.gan.report.possible_steps import PossibleSteps
-from facechain.gan.report.run_commands import OUTSIDE_OF_EPSILON, RunCommands
+from facechain.gan.report.run_commands import RunCommands
 from support.commands import output
 from support.faces import made_faces
 
@@ -27,16 +27,9 @@ def data_facts(training, held_out, people=0):
     }
 
 
-def advice_for(*counts, is_private=False):
-    commands = RunCommands(generator=Path("run"), is_private=is_private)
+def advice_for(*counts):
+    commands = RunCommands(generator=Path("run"))
     return ReportAdvice(commands=commands, dataset=data_facts(*counts))
-
-
-@pytest.mark.parametrize("is_private", [False, True])
-def test_a_private_run_is_told_what_epsilon_does_not_cover(is_private):
-    advice = advice_for(7000, 1000, is_private=is_private)
-    for step in (advice.privacy(), advice.batch()):
-        assert (OUTSIDE_OF_EPSILON in first_command_of(step)) == is_private
 
 
 @pytest.mark.parametrize("counts", [(49, 7), (56, 0), (8, 40)])
@@ -44,18 +37,13 @@ def test_a_small_run_gets_no_command_that_would_fail(counts):
     advice = advice_for(*counts)
     assert not advice.evaluation().commands
     assert not advice.privacy().commands
-    assert "--reference" not in advice.batch()
-    assert "may contain copies" in first_command_of(advice.batch())
+    assert advice.batch().commands
 
 
 def test_many_faces_of_few_people_can_be_evaluated_but_not_attacked():
     advice = advice_for(140, 20, 16)
     assert "--count 140" in advice.evaluation()
     assert not advice.privacy().commands
-
-
-def test_a_large_run_that_held_out_nobody_still_gets_the_release_filter():
-    assert "--reference" in advice_for(8000, 0).batch()
 
 
 def test_the_advice_for_a_checkpoint_follows_the_data_of_its_run(run_folder, tmp_path, capsys):
@@ -65,7 +53,7 @@ def test_the_advice_for_a_checkpoint_follows_the_data_of_its_run(run_folder, tmp
     checkpoint = max((run / "checkpoints").iterdir())
     options = ("--mining-blocks", "0", "--out", str(tmp_path / "report.html"))
     missing = output(capsys, "report", str(checkpoint), *options)["missing"]
-    assert any("--reference FACES --holdout-share 0.5" in line for line in missing)
+    assert any("--count 4000" in line for line in missing)
 
 
 @pytest.mark.parametrize("chosen, has_report", [(60, True), (12, False)])

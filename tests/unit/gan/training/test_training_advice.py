@@ -143,7 +143,6 @@ def test_a_finished_run_is_judged_and_leads_on(capsys):
     assert (result["losses_settled"], "too short to tell" in printed.err) == (None, True)
     assert result["has_few_faces"] is True
     assert "facechain generate" not in printed.err
-    assert "too small for the release filter" in printed.err
     further = config_of(follow(printed.err))
     assert (further.batch, bool(further.start_sha256)) == (4, True)
     capsys.readouterr()

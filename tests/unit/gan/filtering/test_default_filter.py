@@ -1,0 +1,132 @@
+"""A generator's faces are compared with all that it learned without privacy, and its folders record the verdict."""
+
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from facechain.cli.main import run
+from facechain.gan.batch.source import BatchSource
+from facechain.gan.data.data_record import RECORD_FILE, plain_digest
+from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.filtering.build_release_filter import ReferenceFaces
+from facechain.gan.filtering.near_copy_filter import NearCopyFilter
+from facechain.media.dataset.generator_verdict import FILTER_MEASUREMENTS
+from support.faces import made_faces, write_folder
+
+FIRST, SECOND, PRIVATE = (made_faces(people=24, per_person=1, seed=seed) for seed in range(3))
+
+
+@pytest.fixture(scope="module")
+def runs(tmp_path_factory):
+    """Three runs on different data, each of which starts from the one before."""
+    root, start = tmp_path_factory.mktemp("runs"), []
+    for name, faces, options in (
+        ("first", FIRST, []),
+        ("second", SECOND, []),
+        (
+            "private",
+            PRIVATE,
+            ["--dp-epsilon=5", "--set=matching_side=32", "--set=flip=false", "--set=adapt=true"],
+        ),
+    ):
+        data = write_folder(faces, root / f"{name}-faces")
+        assert (
+            run(
+                [
+                    "train",
+                    f"--data={data}",
+                    f"--out={root / name}",
+                    "--preset=tiny",
+                    "--images=8",
+                    *start,
+                    *options,
+                ]
+            )
+            == 0
+        )
+        start = ["--from", str(root / name / "generator.safetensors")]
+    return root
+
+
+@pytest.fixture(autouse=True)
+def _in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def produce(*options, out="batch"):
+    assert run(["produce", "--no-submit", "--count=1", f"--out={out}", *map(str, options)]) == 0
+    return json.loads(Path(out, "batch.json").read_text())
+
+
+@pytest.mark.parametrize("count", [1, 2, 24])
+def test_a_small_set_rejects_its_copies_and_no_stranger(count):
+    real = FIRST.subset(np.arange(24) < count)
+    release_filter = NearCopyFilter(real)
+    copies = (real.images[:, :, ::-1] + np.random.default_rng(0).normal(0, 10, real.images.shape)).clip(
+        0, 255
+    )
+    assert not release_filter.check(copies.astype(np.uint8)).accepted.any()
+    assert release_filter.check(SECOND.images).accepted.all()
+
+
+def test_twins_do_not_shrink_the_distance():
+    twins = replace(FIRST.subset(np.arange(24) < 2), images=np.stack([FIRST.images[0], FIRST.images[0] ^ 1]))
+    assert not NearCopyFilter(twins).check(FIRST.images[:1] ^ 8).accepted.any()
+
+
+@pytest.mark.parametrize(
+    "generator, rejected",
+    [
+        ("first", [True, False, False]),
+        ("second", [True, True, False]),
+        ("second/checkpoints/*", [True, True, False]),
+        ("private", [True, True, False]),
+    ],
+)
+def test_the_default_has_the_data_of_each_run_without_privacy(runs, generator, rejected):
+    source = BatchSource.of_generator(*open_any_generator(max(runs.glob(generator))))
+    reference = source.default_reference()
+    release_filter = reference.open_filter()
+    images = np.stack([faces.images[0] for faces in (FIRST, SECOND, PRIVATE)])
+    assert (~release_filter.check(images).accepted).tolist() == rejected
+    assert source.verdict(release_filter).unfiltered_data == ()
+    on_a_worker = ReferenceFaces.from_json(reference.to_json()).open_filter()
+    assert on_a_worker.reference_digest == release_filter.reference_digest
+
+
+def test_a_batch_registers_nothing_that_the_filter_measured(runs):
+    data = write_folder(made_faces(people=240, per_person=1, seed=9), Path("many"))
+    batch = produce(
+        "--generator", runs / "first", "--reference", data, "--false-match-rate=1e-4", "--holdout-share=0.5"
+    )
+    (stage,) = (stage for stage in batch["stages"] if stage["stage_type"] == "filter")
+    assert stage["name"] == "top-1-similarity"
+    assert not FILTER_MEASUREMENTS & dict(stage["details"]).keys()
+    assert batch["verdict"]["unfiltered_data"] == [plain_digest(runs / "first")]
+
+
+@pytest.mark.parametrize("name, lacks", [("first", ["unknown"]), ("private", [])])
+def test_a_file_without_its_run_is_unfiltered_unless_it_is_private(runs, name, lacks):
+    shutil.copy(runs / name / "generator.safetensors", "loose.safetensors")
+    assert produce("--generator=loose.safetensors")["verdict"]["unfiltered_data"] == lacks
+
+
+def test_generated_images_stay_unfiltered_until_they_are_compared(runs):
+    assert run(["generate", f"--generator={runs / 'first'}", "--count=2", "--out=made"]) == 0
+    assert produce("--images=made", "--model=m")["verdict"]["unfiltered_data"] == [
+        plain_digest(runs / "first")
+    ]
+    compared = produce("--images=made", "--model=m", "--reference", runs / "first-faces", out="compared")
+    assert compared["verdict"]["unfiltered_data"] == []
+
+
+def test_a_run_that_is_resumed_remembers_where_its_data_is_now(runs):
+    shutil.copytree(runs / "first", "old")
+    Path("old", RECORD_FILE).unlink()
+    assert produce("--generator=old")["verdict"]["unfiltered_data"]
+    assert run(["train", "--resume", f"--data={runs / 'first-faces'}", "--out=old"]) == 0
+    assert not produce("--generator=old", out="again")["verdict"]["unfiltered_data"]
