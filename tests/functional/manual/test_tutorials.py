@@ -26,9 +26,9 @@ TRAINING_SECTION = "From photographs to a published set"
 TINY_SIZES = {
     "train": "--images 16 --set matching_side=32",
     "privacy-report": "--generated 8 --no-verifier",
-    "produce": "--count 4 --false-match-rate 0.0001 --holdout-share 0.5",
+    "produce": "--count 4",
 }
-"""Options that make the training guide's commands quick, and let the release filter work with 240 faces."""
+"""Options that make the training guide's commands quick."""
 
 
 def provide_detector(cache: Path) -> bool:
@@ -153,7 +153,7 @@ def test_anonymize(tmp_path: Path) -> None:
     """The reader's photograph is a generated face. Without the detector, `anonymize` gets `--aligned`."""
     has_detector = provide_detector(tmp_path / "hub")
     with terminal(tmp_path, is_warm=True) as reader:
-        reader.follow(Step("facechain generate --count 1 --first 5 --seed tutorial --out faces\n"))
+        reader.follow(Step("facechain generate --generator celeba-32 --count 1 --first 5 --seed tutorial --out faces\n"))
         (tmp_path / "photos").mkdir()
         with Image.open(tmp_path / "faces/00000005.png") as face:
             face.resize((96, 96)).save(tmp_path / "photos/party.jpg")

@@ -101,7 +101,7 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
     statement = ("--model-statement", provenance_of(capsys, "own")["model"]["id"])
     output(capsys, *OWN, *statement, "--out", "same")
     assert provenance_of(capsys, "same")["terms"] == "CC0"
-    assert "different generator" in refusal(capsys, *PRODUCE, *statement, "--out", "celeba")
+    assert "different generator" in refusal(capsys, *PRODUCE, *statement, "--generator=celeba-32", "--out", "celeba")
     assert "not include the terms" in refusal(
         capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy"
     )
@@ -116,7 +116,7 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
 
 @pytest.mark.parametrize("images", ["work/faces", "work", "faces.zip"])
 def test_stated_terms_are_added_to_those_of_a_folder(images, capsys):
-    output(capsys, "generate", "--count", "2", "--micro-batch", "2", "--out", "work/faces")
+    output(capsys, "generate", "--generator=celeba-32", "--count=2", "--micro-batch=2", "--out=work/faces")
     shutil.make_archive("faces", "zip", "work")
     output(capsys, *PRODUCE, "--images", images, "--model", "mine", "--terms", "CC0", "--out", "batch")
     assert provenance_of(capsys, "batch")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"

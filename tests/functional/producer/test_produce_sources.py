@@ -55,7 +55,7 @@ def test_portraits_follow_their_options_and_are_reproduced_from_the_chain(capsys
     generator = ("--generator", str(write_portraits(Path("p.onnx"))))
     options = (*generator, "--count", "10", "--per-person", "4", "--with", "sex=female", "--seed", "s")
     options += ("--with", "age=30-49,20-29", "--micro-batch", "3")
-    assert run(produce(*options, "--verbose")) == 0
+    output(capsys, *produce(*options))
     rows = table()
     assert [row["person"] for row in rows] == [0] * 4 + [1] * 4 + [2] * 2
     assert {(row["sex"], row["age"]) for row in rows} == {("female", "20-29"), ("female", "30-49")}
@@ -260,8 +260,8 @@ def test_rounding_of_one_level_passes_an_audit_of_the_file_but_no_attestation(ca
     assert (found["regenerated"], found["difference_levels"]) == (False, 2)
 
 
-def test_celeba_32_is_the_default_and_says_that_it_is_non_commercial(capsys):
-    assert run(produce("--count", "2", "--micro-batch", "2")) == 0
+def test_celeba_32_says_that_it_is_non_commercial(capsys):
+    assert run(produce("--generator", "celeba-32", "--count", "2", "--micro-batch", "2")) == 0
     (notice,) = [line for line in capsys.readouterr().err.splitlines() if "non-commercial" in line]
     assert "portraits" in notice
     assert stage("training")["terms"] == CELEBA_TERMS

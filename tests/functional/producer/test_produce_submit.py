@@ -25,7 +25,7 @@ def data_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def produce(out: Path, *more: str) -> int:
-    size = ("--count", "12", "--clusters", "3", "--micro-batch", "4", "--seed", "1")
+    size = ("--generator=celeba-32", "--count", "12", "--clusters", "3", "--micro-batch", "4", "--seed", "1")
     return run(["produce", "--out", str(out), "--key", "sam", "--json", *size, *more])
 
 

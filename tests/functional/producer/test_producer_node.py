@@ -491,3 +491,9 @@ def test_deleted_portraits_without_files_are_fetched_by_the_logged_id(capsys, tm
     assert folders() == list(tmp_path.glob("objects/??/*")) == []
     assert run(["fetch", capsys.readouterr().out.split()[-1]]) == 0
     assert len(list(Path("hourly/images").iterdir())) == 4
+
+
+def test_keep_refuses_the_store_of_a_node(capsys, data_dir):
+    command = ("produce", *COMMAND[3:], "--batches", "1", "--keep", "1", "--store", str(data_dir / "objects"))
+    assert run(command) == 5
+    assert "own image store" in capsys.readouterr().err

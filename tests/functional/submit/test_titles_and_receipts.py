@@ -130,7 +130,7 @@ def test_stopped_run_keeps_its_generator_and_may_lose_its_title(image_node, caps
 
 
 def test_stopped_run_of_celeba_is_not_replaced_by_portraits(capsys, silent, monkeypatch):
-    assert run([*PRODUCE, "--micro-batch", "2", "--api", silent]) != 0
+    assert run([*PRODUCE, "--generator=celeba-32", "--micro-batch", "2", "--api", silent]) != 0
     assert "non-commercial research only; --generator portraits" in capsys.readouterr().err
     hide_pytorch(monkeypatch)
     assert run([*PRODUCE, "--micro-batch", "2"]) == 5
