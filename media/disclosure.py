@@ -25,6 +25,10 @@ class Disclosure(StrEnum):
     """The images of a private batch whose seed can be guessed or is public."""
     PREVIEWS = "previews"
     """Small copies of unpublished images, for a node that is not the author's own."""
+    UNFILTERED = "unfiltered"
+    """Faces, or a generator, that may reveal the real people on whom it was trained."""
+    MEASUREMENTS = "measurements"
+    """A private run's evaluations and privacy reports, which its ε does not cover."""
 
 
 def read_disclosures(given: Iterable[str] | str) -> frozenset[Disclosure]:

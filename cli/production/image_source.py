@@ -27,7 +27,12 @@ class SourceOptions:
     terms: str | None
 
     def open(
-        self, *, is_model_registered: bool, begun_with: str | None = None, is_published: bool = False
+        self,
+        *,
+        is_model_registered: bool,
+        begun_with: str | None = None,
+        is_published: bool = False,
+        discloses_measurements: bool = False,
     ) -> BatchSource:
         """Open the generator or the folder. `is_model_registered` says that the model's stage is on the chain.
 
@@ -41,7 +46,11 @@ class SourceOptions:
             )
         if self.images is None:
             return BatchSource.of_generator(
-                *self.choice.open(begun_with), model=self.model, terms=self.terms, is_published=is_published
+                *self.choice.open(begun_with),
+                model=self.model,
+                terms=self.terms,
+                is_published=is_published,
+                discloses_measurements=discloses_measurements,
             )
         folder = self._open_folder(self.images, is_model_registered=is_model_registered)
         return BatchSource.of_folder(folder, model=self.model, terms=self.terms)

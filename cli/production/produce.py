@@ -27,7 +27,6 @@ from facechain.cli.common.watermark_options import WatermarkCommand
 from facechain.cli.errors import UsageError, advice_of, changed_command
 from facechain.client.base.asyncio_bridge import run_offline
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError, NotConfirmedError
-from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .next_steps import say_after_batch
@@ -45,7 +44,6 @@ from .producer_node import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.client.submitting.likely_mistakes import LikelyMistake
     from facechain.gan.batch.producer import BatchProducer
     from facechain.node.settings.data_dir import DataDir
 
@@ -81,6 +79,7 @@ def produce(
     With --every, it keeps registering new people until Ctrl-C or SIGTERM, and prints a line for each batch. It
     waits while the node is down or a disk or quota is full.
     """
+    from facechain.client.submitting.likely_mistakes import few_faces_mistakes
     from facechain.gan.batch.data_set import write_predecessor
     from facechain.gan.batch.folder import cluster_sizes
 
@@ -100,16 +99,15 @@ def produce(
     with opening as producer, ExitStack() as run:
         with advising_commands():
             _pass_gate_early(producer, target, batch_options.disclose, out, submit=submit)
-        warnings, mistakes = print_warnings(producer, out), _framing_mistakes(producer)
-        confirmed = []
+        said, mistakes = print_warnings(producer, out), few_faces_mistakes(producer.verdict)
+        warnings = [*said, *(mistake.warning for mistake in mistakes)]
         if submit and key and not out.exists():
             check_model(producer, target, ledger_key_info(target.data_dir, key).public)
             mistakes += find_version_mistakes(producer, target, predecessor)
             warn_and_ask(mistakes, yes=batch_options.yes)
-            confirmed = [UNRELIABLE_COMPARISON, *(mistake.warning for mistake in mistakes)]
-        else:  # nothing is signed, or the folder is written and its submission asks
+            said += (mistake.warning for mistake in mistakes)
+        elif not submit:  # the submission of a folder that is already written asks by itself
             warn_and_ask(mistakes, yes=True)
-        warnings += (mistake.warning for mistake in _framing_mistakes(producer))
         with moving_bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
@@ -119,7 +117,7 @@ def produce(
         if submit and key:
             # The folder records whether the batch is private.
             request = replace(batch_options.request(key, wait), images=out, private=False)
-            receipt = submit_request(request, target, said=[*warnings, *confirmed], is_just_produced=True)
+            receipt = submit_request(request, target, said=said, is_just_produced=True)
         print_batch(producer, batch, receipt, warnings, cluster_sizes=sizes, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
             await_final(target, [receipt])
@@ -143,6 +141,8 @@ def _keep_producing(
 
     A refusal ends the command as a wrong option does, because a service must not be restarted after it.
     """
+    from facechain.client.submitting.likely_mistakes import few_faces_mistakes
+
     deliver = (
         open_delivery(target, replace(options.batch.request(key, wait), yes=True), wait=wait)
         if submit and key
@@ -154,22 +154,32 @@ def _keep_producing(
             until_stopped(),
             _open_producer(options, target.data_dir, key, out, schedule) as producer,
         ):
+            _pass_gate_early(producer, target, options.batch.disclose, None, submit=submit)
             print_warnings(producer, out)
-            warn_and_ask(_framing_mistakes(producer), yes=options.batch.yes or not submit)
+            warn_and_ask(few_faces_mistakes(producer.verdict), yes=options.batch.yes or not submit)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
     except (DisclosureRefusedError, NotConfirmedError) as error:
         raise UsageError(error.message, advice=advice_of(error)) from error
 
 
 def _pass_gate_early(
-    producer: "BatchProducer", target: SubmissionTarget, disclose: frozenset[str], out: Path, *, submit: bool
+    producer: "BatchProducer",
+    target: SubmissionTarget,
+    disclose: frozenset[str],
+    out: Path | None,
+    *,
+    submit: bool,
 ) -> None:
-    """Make those checks of the gate that need no images, before any are generated. It runs in full afterwards."""
+    """Make those checks of the gate that need no images, before any are generated. It runs in full afterwards.
+
+    `out` is None for a producer that keeps running.
+    """
     from facechain.client.submitting.gate.planned_batches import check_planned
     from facechain.consensus.statement import seed_commitment
 
     options = producer.description.options
-    has_secret_seed = submit and producer.has_seed and not options.public and not out.exists()
+    is_new = submit and not (out and out.exists())
+    has_secret_seed = is_new and out is not None and producer.has_seed and not options.public
     check = partial(
         check_planned,
         outbox=target.outbox,
@@ -179,17 +189,13 @@ def _pass_gate_early(
         else None,
         is_seed_random=bool(options.is_seed_random),
         disclose=disclose,
+        verdict=producer.verdict if is_new and options.public else None,
+        publishes_model=options.publish_model,
     )
     if has_secret_seed:
         target.ask(check)
     else:
         run_offline(check(None))
-
-
-def _framing_mistakes(producer: "BatchProducer") -> "list[LikelyMistake]":
-    from facechain.client.submitting.likely_mistakes import LikelyMistake
-
-    return [] if producer.framing_warning is None else [LikelyMistake(warning=producer.framing_warning)]
 
 
 def _folder_of_title(title: str | None) -> Path:

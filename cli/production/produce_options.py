@@ -44,6 +44,7 @@ from facechain.cli.common.watermark_options import watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
+from facechain.media.disclosure import Disclosure
 from facechain.node.settings.data_dir import known_network
 
 from .image_source import SourceOptions
@@ -215,6 +216,7 @@ class ProducerOptions:
             is_model_registered=batch.model_statement is not None,
             begun_with=begun_with,
             is_published=batch.publish_model,
+            discloses_measurements=Disclosure.MEASUREMENTS in batch.disclose,
         )
         outbox, is_model_chosen = Outbox.of(data_dir), source.model is not None
         stages = with_public_names(

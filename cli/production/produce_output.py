@@ -38,6 +38,8 @@ def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
         if form := producer.release_filter.facts().get("recognizer_input"):
             say(f"the recogniser works best with this input: {form}")
         warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
+    if producer.framing_warning:
+        warnings.append(producer.framing_warning)
     if producer.expression_warning:
         warnings.append(producer.expression_warning)
     if store_warning := producer.store_warning(out):

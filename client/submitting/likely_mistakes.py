@@ -28,12 +28,11 @@ from facechain.client.submitting.checks.earlier_claims import still_claimed
 from facechain.client.submitting.checks.erased_pixels import erased_pixel_warnings
 from facechain.client.submitting.checks.renamed_stages import earlier_stages
 from facechain.client.submitting.checks.withdrawn_models import known_stages
-from facechain.client.submitting.gate.candidate import is_kept_back
+from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
 from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
 from facechain.consensus.audit.model_terms import TERMS
-from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -41,6 +40,7 @@ from facechain.media.built_in_generators import is_provable
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList, ListedFile, shard_holding
 from facechain.media.dataset.folder_listing import counted_images
+from facechain.media.dataset.generator_verdict import FEW_FACES_WARNING, GeneratorVerdict
 from facechain.media.dataset.image_groups import (
     GROUPS_ASKED_ABOUT_MAX,
     ImageGroup,
@@ -61,7 +61,6 @@ from .predecessor import find_predecessor
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.gate.candidate import Candidate
     from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
     from .request import SubmitRequest
@@ -125,7 +124,11 @@ async def likely_mistakes(
     erased: list[str] = []
     with suppress(ClientError):
         erased = await erased_pixel_warnings(client, outbox, folder, draft, candidate)
-    of_stages = [*_unreliable_filter(folder), *await _name_mistakes(client, outbox, draft)]
+    judged = candidate or Candidate.of_folder(client, outbox, folder, draft, request)
+    of_stages = [
+        *few_faces_mistakes(await in_thread(lambda: judged.verdict)),
+        *await _name_mistakes(client, outbox, draft),
+    ]
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
     if not (needs_all_checks or of_stages):
         return []
@@ -239,12 +242,9 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     )
 
 
-def _unreliable_filter(folder: BatchFolder) -> list[LikelyMistake]:
-    """Warn if the batch's release filter recorded that it could have missed copies of real faces."""
-    is_unreliable = any(
-        stage.label == folder.filter and (COMPARISON, UNRELIABLE) in stage.details for stage in folder.stages
-    )
-    return [LikelyMistake(warning=UNRELIABLE_COMPARISON)] if is_unreliable else []
+def few_faces_mistakes(verdict: GeneratorVerdict) -> list[LikelyMistake]:
+    """Ask before the images of a collapsed generator are registered. The check can err, so a yes is enough."""
+    return [LikelyMistake(warning=FEW_FACES_WARNING)] if verdict.has_few_faces else []
 
 
 async def _name_mistakes(client: NodeApi, outbox: Outbox, draft: Draft) -> list[LikelyMistake]:

@@ -102,9 +102,10 @@ class BatchProducer:
         return warning and f"release filter: {warning}"
 
     @property
-    def verdict(self) -> GeneratorVerdict | None:
-        """What the batches' folders say about publishing them, once the release filter is open."""
-        return self.source.verdict(self.release_filter)
+    def verdict(self) -> GeneratorVerdict:
+        """What stands in the way of publishing the batches, once the release filter is open."""
+        verdict = self.source.verdict(self.release_filter) or GeneratorVerdict()
+        return replace(verdict, is_unreliable=self.framing_warning is not None)
 
     @property
     def expression_warning(self) -> str | None:
@@ -313,7 +314,7 @@ class BatchProducer:
                     on_progress=on_progress,
                     annotate=lambda folder: self._annotate(folder, on_progress),
                     mark=self.mark,
-                    verdict=self.verdict,
+                    verdict=self.source.verdict(self.release_filter),
                     label_secret=self.seeds.label_secret,
                     keep_names=lambda indices: self._keep_names(run.out, indices),
                 )

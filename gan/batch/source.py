@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any, Final, Self
 
 from facechain.consensus.audit.model_terms import joined_terms
-from facechain.consensus.audit.privacy_claims import DescribedStage, FilterReference
+from facechain.consensus.audit.privacy_claims import FilterReference
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.data.data_record import TrainedSet
 from facechain.gan.data.datasets import IMAGE_SUFFIXES, Pixels
@@ -45,7 +45,7 @@ from facechain.gan.provenance_records import StageRecord, terms_of, training_rec
 from facechain.gan.recognition.face_reader import sample_images
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
-from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
+from facechain.media.dataset.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.marks.generator_model import Model
 from facechain.system.errors import ExplainedError
@@ -189,9 +189,12 @@ class BatchSource:
     def verdict(self, release_filter: CalibratedFilter | None) -> GeneratorVerdict | None:
         """Judge this source's images after this filter. Return None if their generator is built in or another program's."""
         held = frozenset[str]() if release_filter is None else release_filter.held_sets
-        if self.generator is not None:
-            return verdict_on(self.generator, filtered=held, has_gaps=may_hold_own_data(release_filter))
-        earlier = _recorded_verdict(self.loaded.path)
+        if not isinstance(self.loaded, ImageFolder):
+            return verdict_on(self.loaded, filtered=held, has_gaps=may_hold_own_data(release_filter))
+        earlier = self.loaded.verdict
+        if earlier.is_unreliable and release_filter is None:  # the new batch has no stage that would say so
+            earlier = replace(earlier, unfiltered_data=(*earlier.unfiltered_data, UNKNOWN_DATA))
+        earlier = replace(earlier, is_unreliable=False)
         if earlier == GeneratorVerdict():
             return None
         return replace(
@@ -199,9 +202,9 @@ class BatchSource:
         )
 
     def _trained_sets(self) -> tuple[TrainedSet, ...]:
-        if self.generator is not None:
-            return trained_sets(self.generator)
-        return tuple(TrainedSet(digest=each) for each in _recorded_verdict(self.loaded.path).unfiltered_data)
+        if not isinstance(self.loaded, ImageFolder):
+            return trained_sets(self.loaded)
+        return tuple(TrainedSet(digest=each) for each in self.loaded.verdict.unfiltered_data)
 
     def sample(self) -> list[Pixels]:
         """Return some images that show how this source frames its faces. They do not depend on a batch's options."""
@@ -238,17 +241,6 @@ def _has_images(path: Path) -> bool:
         files = list_files(path, IngestStatistics(), LATEST_RULES)
         return any(PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES for file in files)
     return False
-
-
-def _recorded_verdict(images: Path) -> GeneratorVerdict:
-    """Return the verdict on the images of a folder, if `generate` or `produce` filled it."""
-    for path in (images / STAGE_FILE, images / BATCH_FILE, images.resolve().parent / BATCH_FILE):
-        with suppress(ExplainedError, KeyError, TypeError, ValueError):
-            folder = read_batch_file(path)
-            return GeneratorVerdict.of(
-                folder.content.get(VERDICT_FIELD), list(map(DescribedStage.of, folder.stages))
-            )
-    return GeneratorVerdict()
 
 
 def _was_generated(images: Path, is_wanted: Callable[[Mapping[str, str]], bool]) -> bool:

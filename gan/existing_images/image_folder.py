@@ -24,6 +24,7 @@ from facechain.gan.data.label_tables import LabelTables
 from facechain.gan.data.list_files import File, list_files, one_file
 from facechain.gan.data.person_folders import people_by_folder
 from facechain.gan.errors import DatasetError
+from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import (
     BATCH_FILE,
     IMAGES,
@@ -37,7 +38,7 @@ from facechain.media.pixels.open_image import to_rgb
 
 from .folder_guards import check_origin, check_stated_origin, is_crop, origin_in
 from .folder_labels import FolderLabels
-from .folder_terms import combined_terms, terms_in
+from .folder_terms import combined_terms, terms_in, verdict_in
 
 _log = logging.getLogger(__name__)
 
@@ -61,6 +62,8 @@ class ImageFolder:
     file_sizes: tuple[int, ...] = ()
     real_faces: tuple[str, ...] = ()
     """The folders with real faces from `facechain crop` that images come from."""
+    verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
+    """What facechain recorded against publishing these images, if it generated them."""
 
     def listing_digest(self) -> str:
         """Return a hash of the images' names, file sizes and labels, by which a later run notices a change."""
@@ -82,6 +85,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     statistics, names, file_sizes, size = IngestStatistics(), [], [], None
     tables, above = LabelTables(statistics), _records_above(path)
     terms = [terms_in(file) for file in above.values()]
+    verdicts = [verdict_in(file) for file in above.values()]
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
     origins, crops = [], []
@@ -95,6 +99,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         elif not tables.take(file):
             origins.append(origin_in(path, file))
             terms.append(terms_in(file))
+            verdicts.append(verdict_in(file))
             statistics.leave_file(file.path)
     if size is None:
         raise DatasetError(f"{path} contains no images", advice="specify a folder or a zip archive of faces")
@@ -112,6 +117,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         height=size[0],
         statistics=statistics,
         real_faces=origin.real_faces or tuple(crops),
+        verdict=GeneratorVerdict.of_all(verdicts),
         terms=combined_terms([*terms, *_terms_behind_links(path, names)]),
         labels=_labels(columns, names, statistics, folders_are_people=folders_are_people),
     )

@@ -9,16 +9,33 @@ Source: ``docs/formats.md``, section "batch.json".
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from typing import Any, Final, Self
 
-from facechain.consensus.audit.privacy_claims import REFERENCE, FilterReference, StageLike, public_data_name
+from facechain.consensus.audit.privacy_claims import (
+    COMPARISON,
+    REFERENCE,
+    UNRELIABLE,
+    DescribedStage,
+    FilterReference,
+    StageLike,
+    public_data_name,
+)
 from facechain.media.built_in_generators import built_in_generator
+from facechain.system.errors import ExplainedError
 
+from .batch_file import BatchFile, read_batch_file
+from .layout import BATCH_FILE, IMAGES, STAGE_FILE
 from .local_names import FILE_FORMAT
 
 VERDICT_FIELD: Final = "verdict"
 UNKNOWN_DATA: Final = "unknown"
+FEW_FACES_WARNING: Final = (
+    "training found that this generator draws only a few distinct faces, so it has collapsed or has not learned "
+    "enough yet"
+)
 FILTER_MEASUREMENTS: Final = frozenset(
     {
         *(
@@ -44,19 +61,55 @@ class GeneratorVerdict:
     model_reveals_faces: bool = False
     """Whether the generator's file could reveal real faces, even if these images were filtered."""
     has_few_faces: bool = False
+    is_unreliable: bool = False
+    """Whether a release filter could have missed copies. The filter's stage records that, whatever the generator."""
 
     def to_json(self) -> dict[str, Any]:
-        return asdict(self)
+        return {name: value for name, value in asdict(self).items() if name != "is_unreliable"}
+
+    @classmethod
+    def of_all(cls, verdicts: Sequence[GeneratorVerdict]) -> Self:
+        """Combine the verdicts on images from several folders."""
+        return cls(
+            unfiltered_data=tuple(dict.fromkeys(data for each in verdicts for data in each.unfiltered_data)),
+            model_reveals_faces=any(each.model_reveals_faces for each in verdicts),
+            has_few_faces=any(each.has_few_faces for each in verdicts),
+            is_unreliable=any(each.is_unreliable for each in verdicts),
+        )
+
+    @classmethod
+    def of_record(cls, record: BatchFile) -> Self:
+        """Return the verdict in a `batch.json` or `stage.json`. Raise KeyError, TypeError or ValueError if it has no stages."""
+        return cls.of(record.content.get(VERDICT_FIELD), list(map(DescribedStage.of, record.stages)))
+
+    @classmethod
+    def of_folder(cls, folder: Path) -> Self:
+        """Return the verdict on the images in a folder, if `generate` or `produce` filled it."""
+        records = [folder / BATCH_FILE, folder / STAGE_FILE]
+        if (real := folder.resolve()).name == IMAGES:
+            records.append(real.with_name(BATCH_FILE))
+        for path in records:
+            with suppress(
+                ExplainedError, OSError, KeyError, TypeError, ValueError
+            ):  # it may be another program's
+                if path.is_file():
+                    return cls.of_record(read_batch_file(path))
+        return cls()
 
     @classmethod
     def of(cls, saved: Mapping[str, Any] | None, stages: Sequence[StageLike]) -> Self:
         """Return the verdict that `to_json` saved. If there is none, or it is malformed, judge by the folder's stages."""
+        is_unreliable = any(
+            (COMPARISON, UNRELIABLE) in stage.details and "rejected" in dict(stage.details)
+            for stage in stages
+        )
         if not isinstance(saved, Mapping) or not isinstance(saved.get("unfiltered_data"), list | tuple):
-            return cls._of_stages(stages)
+            return replace(cls._of_stages(stages), is_unreliable=is_unreliable)
         return cls(
             unfiltered_data=tuple(map(str, saved["unfiltered_data"])),
             model_reveals_faces=bool(saved.get("model_reveals_faces")),
             has_few_faces=bool(saved.get("has_few_faces")),
+            is_unreliable=is_unreliable,
         )
 
     @classmethod
@@ -87,4 +140,6 @@ def has_unknown_start(training: Mapping[str, str]) -> bool:
 
 def _is_own(details: Mapping[str, str]) -> bool:
     """Return whether these are the details of a generator that `facechain train` made."""
-    return {"preset", "steps", "batch"} <= set(details) or details.get(FILE_FORMAT) == "safetensors"
+    return {"preset", "steps", "batch", "images_seen"} <= set(details) or details.get(
+        FILE_FORMAT
+    ) == "safetensors"

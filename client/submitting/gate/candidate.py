@@ -9,13 +9,19 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.client.base.errors import CheckFailedError
+from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
+from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.batch_file import FILE_BYTES_MAX
 from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
+from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:
     from facechain.client.base.listing_responses import ImageStatus
@@ -43,6 +49,8 @@ class Candidate:
     """Whether the pixels were made just now, so that no earlier batch can have them."""
     reads_archive: bool = True
     """Without it, confirmed batches that have left the outbox are known only through the node."""
+    places: Sequence[Path] = ()
+    """The folders that the images are in."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
 
     @classmethod
@@ -59,6 +67,10 @@ class Candidate:
             content=folder.content,
             describe=lambda at: folder.describe(folder.names[at]),
             has_new_images=request.has_new_images,
+            places=[
+                Path(folder.describe(name)).parent
+                for name in {name.rpartition("/")[0]: name for name in folder.names}.values()
+            ],
         )
 
     @classmethod
@@ -92,6 +104,23 @@ class Candidate:
             if at < len(self.records)
             else self.content.attached_images[self.pixel_hashes[at]]
         )
+
+    @cached_property
+    def verdict(self) -> GeneratorVerdict:
+        """What the batch's own records say about its generator, or else those of the folders that its images are in."""
+        draft, saved = self.draft, None
+        is_made_here = any(
+            {"candidates", "checkpoint_sha256"} & dict(stage.details).keys() for stage in draft.stages
+        )
+        if not is_made_here:
+            return GeneratorVerdict.of_all(list(map(GeneratorVerdict.of_folder, self.places)))
+        for name in (BATCH_FILE, STAGE_FILE):
+            with suppress(ExplainedError, ClientError, OSError, ValueError):
+                content = draft.folder and parse_json(read_produced_file(draft.folder, name, FILE_BYTES_MAX))
+                if isinstance(content, dict):
+                    saved = content.get(VERDICT_FIELD)
+                    break
+        return GeneratorVerdict.of(saved, draft.stages)
 
     @cached_property
     def earlier(self) -> list[tuple[OutboxBatch, Draft]]:

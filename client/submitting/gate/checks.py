@@ -22,6 +22,7 @@ from facechain.system.command_lines import join_words
 from .candidate import Candidate
 from .guessable_seeds import check_seed
 from .refusal import DisclosureRefusedError, Refusal
+from .training_faces import check_measurements, check_unfiltered
 from .withheld_pixels import check_withheld
 
 
@@ -75,6 +76,8 @@ CHECKS: Final[Mapping[Disclosure, Callable[[Candidate], Awaitable[Refusal | None
     Disclosure.CROPS: _check_crops,
     Disclosure.PROMPTS: _check_prompts,
     Disclosure.METADATA: _check_metadata,
+    Disclosure.UNFILTERED: check_unfiltered,
+    Disclosure.MEASUREMENTS: check_measurements,
     Disclosure.SEED: check_seed,
     Disclosure.WITHHELD: check_withheld,
 }

@@ -12,10 +12,12 @@ from facechain.media.disclosure import Disclosure
 from .checks import crops_refusal
 from .guessable_seeds import PUBLIC, TYPED, is_seed_public, seed_refusal
 from .refusal import DisclosureRefusedError, Refusal
+from .training_faces import unfiltered_refusal
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.outbox.store import Outbox
+    from facechain.media.dataset.generator_verdict import GeneratorVerdict
 
 
 async def check_planned(
@@ -26,14 +28,20 @@ async def check_planned(
     seed_commitment: bytes | None,
     is_seed_random: bool,
     disclose: Collection[str],
+    verdict: GeneratorVerdict | None = None,
+    publishes_model: bool = False,
 ) -> None:
     """Raise DisclosureRefusedError if the gate is certain to refuse a planned batch.
 
-    `crops` names its sources from `facechain crop`. `seed_commitment` is given for a private batch with a typed seed.
+    `crops` names its sources from `facechain crop`. `seed_commitment` is given for a private batch with a typed seed,
+    and `verdict` for a public one.
     """
     refusals: dict[Disclosure, Refusal] = {}
     if crops and Disclosure.CROPS not in disclose:
         refusals[Disclosure.CROPS] = crops_refusal(crops)
+    unfiltered = verdict and unfiltered_refusal("this batch", verdict, publishes_model=publishes_model)
+    if unfiltered and Disclosure.UNFILTERED not in disclose:
+        refusals[Disclosure.UNFILTERED] = unfiltered
     if seed_commitment is not None and Disclosure.SEED not in disclose:
         with suppress(ClientError):  # the gate asks again
             if not is_seed_random or await is_seed_public(client, [outbox], seed_commitment):

@@ -16,7 +16,16 @@ def test_a_machine_with_a_card_attests_on_the_kind_of_device_that_made_the_batch
     batch = tmp_path / "batch"
     options = ("--count", "2", "--micro-batch", "2", "--clusters", "1", "--seed", "1", "--no-submit")
     with nullcontext() if made_on == "cpu" else pretend_cuda():
-        output(capsys, "produce", "--generator=celeba-32", *options, "--out", str(batch), "--device", made_on.partition(":")[0])
+        output(
+            capsys,
+            "produce",
+            "--generator=celeba-32",
+            *options,
+            "--out",
+            str(batch),
+            "--device",
+            made_on.partition(":")[0],
+        )
     output(capsys, *submit(batch))
     image = str(batch / "images/00000001.png")
     with pretend_cuda() as machine:

@@ -94,7 +94,9 @@ def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(
     write_photographs("photos", range(210))
     write_photographs("others", range(300, 510))
     said("train --data photos --out run --preset tiny --images 64")
-    produce = f"{PRODUCE} --generator run --false-match-rate 0.0001 --holdout-share 0.5 --yes"
+    produce = (
+        f"{PRODUCE} --generator run --false-match-rate 0.0001 --holdout-share 0.5 --yes --disclose unfiltered"
+    )
     text = said(f"{produce} --reference others --first 10 --out wrong")
     assert "warning: release filter: the reference set includes none" in text
     assert "compared with other faces, and not with the training data" in page(link_in(text))
@@ -106,7 +108,9 @@ def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(
     assert download(re.search(r'(v1/[^"]+)" download="generator.safetensors"', page(link))[1]) == weights
     Path("bare.safetensors").write_bytes(weights)
     bare = link_in(
-        said(f"{PRODUCE} --generator bare.safetensors --first 20 --publish-model --terms CC0 --out bare")
+        said(
+            f"{PRODUCE} --generator bare.safetensors --first 20 --publish-model --terms CC0 --disclose unfiltered --out bare"
+        )
     )
     assert 'download="generator.safetensors"' in page(bare)
     checkpoint(image_node)

@@ -153,7 +153,9 @@ def test_anonymize(tmp_path: Path) -> None:
     """The reader's photograph is a generated face. Without the detector, `anonymize` gets `--aligned`."""
     has_detector = provide_detector(tmp_path / "hub")
     with terminal(tmp_path, is_warm=True) as reader:
-        reader.follow(Step("facechain generate --generator celeba-32 --count 1 --first 5 --seed tutorial --out faces\n"))
+        reader.follow(
+            Step("facechain generate --generator celeba-32 --count 1 --first 5 --seed tutorial --out faces\n")
+        )
         (tmp_path / "photos").mkdir()
         with Image.open(tmp_path / "faces/00000005.png") as face:
             face.resize((96, 96)).save(tmp_path / "photos/party.jpg")

@@ -14,14 +14,15 @@ from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import open_dataset
+from facechain.gan.metrics.merge_evaluations import evaluation_folder
 from facechain.gan.provenance_records import make_details, read_stages, write_stages
 from support.faces import made_faces, write_folder
 from support.portrait_batches import checkpoint
 
 TRAIN = "train --data faces --preset tiny --images 32 --dp-epsilon 9 --dp-delta 0.001 --set privacy.noise_multiplier=1.5"
 EVALUATE = "evaluate --data faces --count 20 --no-distances"
-SIGNED = "--key sam --wait 1"
-SECRET = ("run/secret/", "run/operator-only/", "run/dataset.json", "faces/")
+SIGNED = "--key sam --wait 1 --yes --disclose unfiltered,measurements"
+SECRET = ("run/secret/", "run/operator-only/", "faces/")
 
 
 @pytest.fixture
@@ -43,7 +44,7 @@ def said(tmp_path, monkeypatch, capsys):
 
 
 def plain_digest():
-    return json.loads(Path("run/dataset.json").read_text())["digest"]
+    return json.loads(Path("run/operator-only/training-data.json").read_text())["digest"]
 
 
 def commitment():
@@ -51,7 +52,7 @@ def commitment():
 
 
 def evaluation(folder):
-    return json.loads(Path(folder, "evaluation.json").read_text())
+    return json.loads((evaluation_folder(Path(folder)) / "evaluation.json").read_text())
 
 
 def download(path):
@@ -66,6 +67,8 @@ def network_id():
 def make_old(folder):
     """Give the evaluation in `folder` the plain digest, as release 0.11.0 wrote it."""
     old = {"data_sha256": plain_digest()}
+    for name in ("stage.json", "evaluation.json"):
+        Path(folder, "operator-only", name).replace(Path(folder, name))
     write_stages(
         Path(folder),
         [
@@ -114,7 +117,7 @@ def test_nothing_publishable_has_the_digest_or_the_hash_of_an_image(said, image_
     public = {str(path): path.read_bytes() for path in Path().rglob("*") if path.is_file()}
     public = {name: data for name, data in public.items() if not name.startswith(SECRET)}
     public |= {"page": page, "printed": " ".join(printed).encode()}
-    assert {"report.html", "image.proof", "run/evaluation.json", "batch/batch.json"} <= set(public)
+    assert {"report.html", "image.proof", "early/evaluation.json", "batch/batch.json"} <= set(public)
     starts = [form for secret in secrets for form in (secret[:8], secret[:8].hex().encode())]
     assert [name for name, data in public.items() if any(start in data for start in starts)] == []
     assert evaluation("run")["data_sha256"] == evaluation("early")["data_sha256"] == commitment()
@@ -165,14 +168,16 @@ def test_older_evaluation_without_a_commitment_has_its_digest_withheld(said):
     for number, folder in enumerate(("alone", min(Path("run/checkpoints").iterdir()))):
         said(f"{EVALUATE} --generator {folder} --out {folder}")
         make_old(folder)
-        said(f"generate --generator {folder} --count 2 --out loose-{number}")
-        assert '["data_sha256","withheld"]' in Path(f"loose-{number}/stage.json").read_text()
+        said(
+            f"produce --generator {folder} --count 1 --no-submit --disclose measurements --out batch-{number}"
+        )
+        assert '["data_sha256","withheld"]' in Path(f"batch-{number}/batch.json").read_text()
 
 
 def old_batch(said, name, first):
     """Produce a batch whose evaluation has the plain digest, as release 0.11.0 made it."""
     said(
-        f"produce --generator run --count 2 --micro-batch 2 --seed one --first {first} --no-submit --out {name}"
+        f"produce --generator run --count 2 --micro-batch 2 --seed one --first {first} --no-submit --disclose measurements --out {name}"
     )
     path = Path(name, "batch.json")
     text = path.read_text()

@@ -101,7 +101,9 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
     statement = ("--model-statement", provenance_of(capsys, "own")["model"]["id"])
     output(capsys, *OWN, *statement, "--out", "same")
     assert provenance_of(capsys, "same")["terms"] == "CC0"
-    assert "different generator" in refusal(capsys, *PRODUCE, *statement, "--generator=celeba-32", "--out", "celeba")
+    assert "different generator" in refusal(
+        capsys, *PRODUCE, *statement, "--generator=celeba-32", "--out", "celeba"
+    )
     assert "not include the terms" in refusal(
         capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy"
     )

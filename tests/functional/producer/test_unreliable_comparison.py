@@ -1,9 +1,7 @@
-"""A batch whose release filter could not find copies is signed only after a question, and says so afterwards."""
+"""A batch whose release filter could not find copies is published only if that is disclosed, and says so afterwards."""
 
-import io
 import json
 import os
-import sys
 import urllib.request
 from pathlib import Path
 
@@ -23,26 +21,16 @@ PRODUCE = (
 )
 
 
-def refused_at_a_terminal(command, monkeypatch):
-    with monkeypatch.context() as terminal:
-        terminal.setattr(sys, "stdin", io.StringIO("n\n"))
-        for stream in (sys.stdin, sys.stdout, sys.stderr):
-            terminal.setattr(stream, "isatty", lambda: True)
-        return run(command.split()) != 0
-
-
-def test_a_person_is_asked_a_script_says_yes_and_readers_are_told(tmp_path, monkeypatch, capsys):
+def test_it_is_refused_unless_disclosed_and_readers_are_told(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
     write_faces(Path("set"), crops()[:4])
     write_faces(Path("real"), map(wide_frame, crops()))
-    assert refused_at_a_terminal(PRODUCE, monkeypatch)
-    said = joined(capsys.readouterr().err)
-    assert "facechain crop" in said
-    assert "Sign the batch" in said
+    assert run(f"{PRODUCE} --yes".split()) == 5
+    assert "facechain crop" in joined(capsys.readouterr().err)
     assert not Path("batch").exists()
 
-    assert run(f"{PRODUCE} --json --yes".split()) == 0
+    assert run(f"{PRODUCE} --disclose unfiltered --json".split()) == 0
     printed = capsys.readouterr()
     result = json.loads(printed.out)
     assert printed.err.count("unreliable") == 1
@@ -55,5 +43,6 @@ def test_a_person_is_asked_a_script_says_yes_and_readers_are_told(tmp_path, monk
 
     assert run(f"{PRODUCE} --count 2 --out later --no-submit".split()) == 0
     assert "unreliable" in capsys.readouterr().err
-    assert refused_at_a_terminal("submit --batch later --key sam", monkeypatch)
-    assert "Sign the batch" in capsys.readouterr().err
+    for folder in ("later", "later/images"):
+        assert run(f"submit --batch {folder} --key sam --yes".split()) == 5
+        assert "--disclose unfiltered" in joined(capsys.readouterr().err)

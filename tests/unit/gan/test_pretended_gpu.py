@@ -153,7 +153,12 @@ def test_auto_skips_a_card_that_cannot_compute(run_folder, tmp_path, caplog):
 )
 def test_a_full_or_unusable_card_gives_advice(tmp_path, capsys, card, device, advice):
     with pretend_cuda(card):
-        assert run(["generate", "--generator=celeba-32", "--count=2", "--out", str(tmp_path), "--device", device]) == 5
+        assert (
+            run(
+                ["generate", "--generator=celeba-32", "--count=2", "--out", str(tmp_path), "--device", device]
+            )
+            == 5
+        )
     text = capsys.readouterr().err.partition("error: ")[2]
     assert advice in text
     assert "--device cpu" in text

@@ -1,0 +1,108 @@
+"""The gate refuses what could reveal the people on whom a generator was trained, and lets the usual way pass."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from support.commands import joined
+from support.faces import made_faces, write_folder
+
+pytestmark = pytest.mark.usefixtures("image_node")
+pytest.importorskip("torch")
+
+TRAIN = "train --data faces --out run --preset tiny --images 8 --holdout-share 0.5"
+PRODUCE = "produce --generator run --count 1 --micro-batch 2 --key sam"
+
+
+@pytest.fixture
+def said(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
+    monkeypatch.setattr("facechain.gan.metrics.evaluate.measure_speed", lambda *_: ())
+    write_folder(made_faces(people=40, per_person=1), Path("faces"))
+
+    def command(line, code=0):
+        found = run(line.split())
+        text = joined(" ".join(capsys.readouterr()))
+        assert found == code, text
+        return text
+
+    return command
+
+
+def record_few_faces(*, has_few_faces):
+    max(Path("run").glob("checkpoints/*/variety.json")).write_text(
+        json.dumps({"has_few_faces": has_few_faces})
+    )
+
+
+def labels_of(batch):
+    return [stage["label"] for stage in json.loads(Path(batch, "batch.json").read_text())["stages"]]
+
+
+def forget_verdict(path):
+    content = json.loads(Path(path).read_text())
+    del content["verdict"]
+    Path(path).write_text(json.dumps(content))
+
+
+def test_only_filtered_faces_are_published(said):
+    said(TRAIN)
+    record_few_faces(has_few_faces=False)
+    said(f"{PRODUCE} --out usual")
+    assert "filter" in labels_of("usual")
+    assert "without --publish-model" in said(f"{PRODUCE} --out model --publish-model --yes", 5)
+    said(f"{PRODUCE} --out older --no-submit")
+    forget_verdict("older/batch.json")
+    said("submit --batch older --key sam")
+
+    Path("faces").rename("moved")
+    assert "--reference" in said(f"{PRODUCE} --out lost --yes", 5)
+    assert not Path("lost").exists()
+    assert "--disclose unfiltered" in said(f"{PRODUCE} --out rounds --batches 1", 3)
+    said(f"{PRODUCE} --out found --reference moved")
+    said(f"{PRODUCE} --out private --private")
+    said(f"{PRODUCE} --out lost --disclose unfiltered")
+
+
+def test_generated_faces_are_refused_by_every_way_in(said):
+    said(TRAIN)
+    said("generate --generator run --count 1 --out above/made")
+    shutil.make_archive("made", "zip", "above/made")
+    for source in ("above/made", "above", "above/made/00000000.png", "made.zip"):
+        assert "--disclose unfiltered" in said(f"submit --batch {source} --key sam --yes", 5)
+    assert "--disclose unfiltered" in said(
+        "produce --images made.zip --model m --out again --key sam --yes", 5
+    )
+    forget_verdict("above/made/stage.json")
+    assert "--disclose unfiltered" in said("submit --batch above/made --key sam --yes", 5)
+
+
+def test_a_collapsed_generator_needs_a_yes(said):
+    said(TRAIN)
+    record_few_faces(has_few_faces=True)
+    assert "few distinct faces" in said(f"{PRODUCE} --out batch", 5)
+    said(f"{PRODUCE} --out batch --no-submit")
+    assert "few distinct faces" in said("submit --batch batch --key sam", 5)
+    said("submit --batch batch --key sam --yes")
+
+
+def test_a_private_run_publishes_neither_measurements_nor_gaps_by_default(said):
+    said(f"{TRAIN} --dp-epsilon 9")
+    record_few_faces(has_few_faces=False)
+    said("evaluate --generator run --data faces --count 10 --no-distances --out run")
+    assert not Path("run/evaluation.json").exists()
+    said(f"{PRODUCE} --out usual --publish-model")
+    assert labels_of("usual") == ["dataset", "training", "generation", "clustering"]
+
+    said(f"{PRODUCE} --out measured --no-submit --disclose measurements")
+    assert "evaluation" in labels_of("measured")
+    assert "--disclose measurements" in said("submit --batch measured --key sam --yes", 5)
+    said("submit --batch measured --key sam --disclose measurements")
+
+    said(f"{PRODUCE} --out filtered --reference faces")
+    assert "--disclose unfiltered" in said(f"{PRODUCE} --out model --publish-model", 5)
