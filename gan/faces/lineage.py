@@ -20,7 +20,7 @@ from facechain.system.errors import ExplainedError
 
 from .generation import AnyGenerator
 from .load_generator import SAFETENSORS_FILE, file_digest, records_of, run_folder, start_of
-from .onnx_generator import OnnxGenerator
+from .onnx_generator import OnnxGenerator, is_from_training
 from .training_framing import training_digest
 
 VARIETY_FILE = "variety.json"
@@ -81,7 +81,8 @@ def note_own_reference(loaded: AnyGenerator) -> None:
 
 
 def _is_users_own(loaded: AnyGenerator) -> bool:
-    return "start_sha256" in start_of(loaded) and built_in_generator(loaded.digest) is None
+    is_ours = not isinstance(loaded, OnnxGenerator) or is_from_training(loaded)
+    return is_ours and built_in_generator(loaded.digest) is None
 
 
 def _has_few_faces(loaded: AnyGenerator) -> bool:

@@ -241,6 +241,12 @@ def recorded_start(generator: OnnxGenerator) -> dict[str, str]:
     return start | {TRAINED_FROM: str(about.get(TRAINED_FROM, ""))}
 
 
+def is_from_training(generator: OnnxGenerator) -> bool:
+    """Return whether `facechain train` exported this file. Another program's file may have the same metadata key."""
+    config = _about(generator.network).get("config")
+    return isinstance(config, dict) and "preset" in config
+
+
 def _people(about: dict[str, Any]) -> PeopleRule:
     with suppress(KeyError, TypeError, ValueError):
         return PeopleRule(about["config"]["people"])

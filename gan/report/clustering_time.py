@@ -44,8 +44,9 @@ def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
     """
     details: Mapping[str, Any] = dict(record.details)
     images = read_images(folder, IMAGES_MAX, as_thumbnails=True)
+    clusters = min(int(details["clusters"]), len(images))
     options = ClusteringOptions(
-        clusters=min(int(details["clusters"]), len(images)),
+        clusters=clusters,
         components=int(details["components"]),
         backend=KMeansBackend(details["backend"]),
     )
@@ -53,7 +54,7 @@ def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
     cluster_images(images, options=options, seed=SEED)
     return ClusteringTime(
         images=len(images),
-        clusters=options.clusters,
+        clusters=clusters,
         seconds=time.perf_counter() - started,
         processor_seconds=time.process_time() - processor,
     )

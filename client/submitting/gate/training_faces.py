@@ -23,18 +23,24 @@ def unfiltered_refusal(source: object, verdict: GeneratorVerdict, *, publishes_m
     if verdict.unfiltered_data:
         found.append(
             (
-                f"the faces of {source} were not compared with all the real faces that their generator, or the one "
-                "it started from, learned without privacy, so they may be copies",
-                "keep the generator in its run folder, and make a new batch with `produce --reference FACES`, where "
-                "FACES has all of those images",
+                (
+                    f"the faces of {source} were not compared with all the real faces that their generator, or the one "
+                    "it started from, learned without privacy, so they may be copies"
+                ),
+                (
+                    "keep the generator in its run folder, and make a new batch with `produce --reference FACES`, where "
+                    "FACES has all of those images"
+                ),
             )
         )
     if verdict.is_unreliable:
         found.append(
             (
                 f"for {source}, {UNRELIABLE_COMPARISON}",
-                "make a new batch with a --reference that is cropped like the generated faces, for example by "
-                "`facechain crop PHOTOS --out FACES`",
+                (
+                    "make a new batch with a --reference that is cropped like the generated faces, for example by "
+                    "`facechain crop PHOTOS --out FACES`"
+                ),
             )
         )
     if publishes_model and verdict.model_reveals_faces:

@@ -45,6 +45,8 @@ def trained(tmp_path_factory):
     root = tmp_path_factory.mktemp("trained")
     write_folder(made_faces(people=40, per_person=1), root / FOLDER)
     assert run([*TRAIN, "--data", str(root / FOLDER), "--out", str(root / "run")]) == 0
+    for verdict in root.glob("run/checkpoints/*/variety.json"):
+        verdict.unlink()  # so short a run draws few faces, which would need a yes
     return root
 
 
@@ -92,7 +94,7 @@ def test_no_marker_is_signed_or_served_unless_it_was_chosen(typed, image_node, d
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(Path(own).absolute()))
     Path(own, "keys", "sam.pem").unlink()
     Keystore(Path(own, "keys")).add("MARKERkey", SUBMITTER, None)
-    signed = ("--key", "MARKERkey", "--wait", "1")
+    signed = ("--key", "MARKERkey", "--wait", "1", "--yes")
     write_folder(made_faces(people=40, per_person=1), Path("MARKERfaces"))
     write_generator(Path("MARKERfile.onnx"))
     shutil.copy("MARKERfile.onnx", "MARKERunnamed.onnx")
@@ -101,7 +103,17 @@ def test_no_marker_is_signed_or_served_unless_it_was_chosen(typed, image_node, d
     output(capsys, "certificate", "new", "Example Lab")
     typed(*TRAIN, "--data", "MARKERfaces", "--out", "MARKERrun")
     checkpoint = str(min(Path("MARKERrun").glob("checkpoints/*/generator.safetensors")))
-    typed(*produce("MARKERrun", "--store", "MARKERstore", "--publish-model", *signed, out="MARKERa"))
+    typed(
+        *produce(
+            "MARKERrun",
+            "--store",
+            "MARKERstore",
+            "--publish-model",
+            "--disclose=unfiltered",
+            *signed,
+            out="MARKERa",
+        )
+    )
     typed(*produce(checkpoint, "--private", *signed, out="MARKERb"))
     typed(*produce("MARKERfile.onnx", "--model", "MARKERchosen", *signed, out="MARKERc"))
     typed("produce", "--images", "MARKERimages", "--model", "ours", "--out", "MARKERd", *signed)

@@ -39,7 +39,12 @@ STATE = "checkpoints/000000016/train_state.pt"
 SHEETS = ("operator-only/nearest-training-faces.png", "anonymizer/samples.png")
 SECRETS = (
     *(f"plain/{STATE}", "plain/operator-only/training-images.bin", "operator-only/portrait-labels.npz"),
-    *("private/dataset.json", "private/secret/dataset.salt", "noise.key"),
+    *(
+        "plain/dataset.json",
+        "private/operator-only/training-data.json",
+        "private/secret/dataset.salt",
+        "noise.key",
+    ),
     *("anonymizer/train_state.pt", "decisions.json", "seeds/labels.secret"),
 )
 FACE = {"0.png": image(0)}
@@ -133,7 +138,11 @@ def test_files_of_earlier_releases_are_known_by_the_record_of_their_folder(writt
 
 def test_the_rest_of_both_runs_is_published_with_the_private_checkpoints(written, read):
     files = {name: data for name, data in written.items() if name.startswith(("plain/", "private/"))}
-    for name in (*SECRETS, "plain/dataset.json", "private/operator-only/training-images.bin"):
+    for name in (
+        *SECRETS,
+        "plain/operator-only/training-data.json",
+        "private/operator-only/training-images.bin",
+    ):
         files.pop(name, None)
     assert f"private/{STATE}".encode() in read(files, register=("0.png",)).file_list
 

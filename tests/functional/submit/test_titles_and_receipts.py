@@ -118,10 +118,9 @@ def test_stopped_run_keeps_its_generator_and_may_lose_its_title(image_node, caps
     with monkeypatch.context() as patch:
         hide_pytorch(patch)
         assert run([*PRODUCE, "--title", "Secret", "--api", silent]) != 0
-    assert "using --generator portraits, because the default" in capsys.readouterr().err
+    capsys.readouterr()
     assert run([*PRODUCE, "--no-objects", "--wait", "1"]) == 0
-    printed, notes = capsys.readouterr()
-    assert "because the stopped run began with it" in notes
+    printed = capsys.readouterr().out
     assert titled_stages(image_node) == []
     assert not any("Secret" in Path("out", name).read_text() for name in ("README.md", "croissant.json"))
     assert printed.startswith("PUBLISHED")

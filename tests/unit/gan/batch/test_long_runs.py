@@ -213,3 +213,9 @@ def test_a_filtered_run_of_64_pixels_resumes_with_the_same_result(exact_rows, en
     result = output(capsys, *COMMAND, *options)
     assert (engine.generated[0], Path("batch/images/00000006.png").exists()) == (3, False)
     check_like_unbroken(capsys, result, *options)
+
+
+def test_a_stopped_run_keeps_its_number_of_clusters(capsys, engine):
+    engine.stop_before(2)
+    at = COMMAND.index("--clusters")
+    assert output(capsys, *COMMAND[:at], *COMMAND[at + 2 :])["clusters"] == 2
