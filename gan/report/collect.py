@@ -20,7 +20,7 @@ from facechain.gan.faces.checkpoint_records import CONFIG_FILE
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import ASSETS, open_generator, run_folder
-from facechain.gan.faces.measurements import with_measurements, without_filter_figures
+from facechain.gan.faces.measurements import with_measurements
 from facechain.gan.json_files import PNG_BYTES_MAX, read_bounded, read_document
 from facechain.gan.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
@@ -160,9 +160,7 @@ class ReportData:
 
         Return None if the receipt from submitting the batch does not list the record.
         """
-        return self.anchored.get(identity(record)) or self.anchored.get(
-            identity(without_filter_figures(record))
-        )
+        return self.anchored.get(identity(record))
 
     @property
     def heights(self) -> tuple[int, ...]:
@@ -305,12 +303,8 @@ def _stages(
     if sources.batch is not None:
         check_batch(sources.batch, made, generator=generator)
     records = without_plain_digests((*kept, *measured, *made))
-    # A batch has the privacy report without the filter's figures. The page shows the whole report, and only once.
-    shortened = {
-        identity(short): record for record in records if (short := without_filter_figures(record)) != record
-    }
-    records = tuple(shortened.get(identity(record), record) for record in records)
-    return tuple({identity(record): record for record in records}.values())
+    first = {identity(record): record for record in reversed(records)}
+    return tuple(first[key] for key in dict.fromkeys(map(identity, records)))
 
 
 def _data_facts(run: Path) -> Mapping[str, Any] | None:

@@ -20,6 +20,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.statement import group_id
 from facechain.gan.errors import ReportError
+from facechain.gan.faces.measurements import without_filter_figures
 from facechain.gan.metrics.evaluate import REPORT_FILE
 from facechain.gan.model.checkpoints import GENERATOR_FILE
 from facechain.gan.provenance_records import StageRecord
@@ -41,8 +42,9 @@ def identity(record: StageRecord) -> str:
     """Return a key for comparing stage records, which each describe one step such as training.
 
     The key leaves out the record's label, because the same step is labelled differently in different folders.
+    It also leaves out the figures that a batch omits from a privacy report.
     """
-    return json.dumps({**record.to_json(), "label": ""}, sort_keys=True)
+    return json.dumps({**without_filter_figures(record).to_json(), "label": ""}, sort_keys=True)
 
 
 def check_evaluation(
