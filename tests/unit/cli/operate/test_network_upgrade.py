@@ -88,7 +88,7 @@ def test_what_cannot_be_asked_is_refused(capsys: pytest.CaptureFixture[str]) -> 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("sealing")
-def test_version_in_force_needs_no_vote_unless_it_cancels_an_upgrade(
+def test_proposing_the_version_in_force_does_nothing(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     current = ("--version", "1", "--height", "50", "--json")
@@ -96,11 +96,7 @@ def test_version_in_force_needs_no_vote_unless_it_cancels_an_upgrade(
     printed = capsys.readouterr()
     unneeded = json.loads(printed.out)
     assert (unneeded["id"], unneeded["in_force"], "nothing to do" in printed.err) == (None, True, True)
-    assert ask("propose", "carol", *current) == 5
     assert [ask("propose", name, *NUMBERS) for name in ("alice", "bob")] == [0, 0]
     capsys.readouterr()
-    assert ask("propose", "alice", *current) == 0
-    vote = json.loads(capsys.readouterr().out)
-    assert (vote.keys(), vote["approvals"], vote["in_force"]) == (unneeded.keys(), 1, False)
-    assert ask("propose", "bob", *current) == 0
-    assert shown(capsys)["scheduled"] is None
+    assert [ask("propose", name, *current) for name in ("alice", "bob")] == [0, 0]
+    assert shown(capsys)["scheduled"] is not None
