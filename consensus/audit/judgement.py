@@ -53,6 +53,7 @@ __all__ = [
     "Result",
     "TrustAnchorKind",
     "TrustAnchors",
+    "combine",
     "judge",
     "judge_claim",
     "judge_copy",
@@ -197,15 +198,20 @@ def judge(
     gaps = () if search is None else search.gaps(own.network_id)
     if not judged:
         return not_found(search, gaps)
-    counting = _best_claims(judged)
+    judgement = combine(judged)
+    if distance is None:
+        return judgement
+    return judge_copy(judgement, match_text(distance, change), search=search, gaps=gaps)
+
+
+def combine(claims: tuple[JudgedClaim, ...]) -> Judgement:
+    """Return the result for an image from the results of its registrations, of which there is at least one."""
+    counting = _best_claims(claims)
     primary = deciding_registration(counting)
     if primary.result is Result.VERIFIED:
         own_file = (claim for claim in counting if claim.is_of_the_file and claim.result is Result.VERIFIED)
         primary = next(own_file, primary)
-    judgement = judgement_of(judged, primary)
-    if distance is None:
-        return judgement
-    return judge_copy(judgement, match_text(distance, change), search=search, gaps=gaps)
+    return judgement_of(claims, primary)
 
 
 def judgement_of(claims: tuple[JudgedClaim, ...], primary: JudgedClaim) -> Judgement:

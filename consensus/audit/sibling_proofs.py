@@ -7,7 +7,8 @@ shortcut never rejects: anything unusual is left to `judgement.judge`, which sta
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Final, Self
+from functools import lru_cache
+from typing import Final, NamedTuple, Self
 
 from facechain.consensus.base import merkle
 from facechain.consensus.base.encoding import unpack
@@ -51,8 +52,8 @@ class SharedProof:
             around_record=evidence.around_record(),
         )
 
-    def judge(self, proof: bytes, subject: Subject) -> JudgedClaim | None:
-        """Return what `judge_claim` gives for a proof file under the same trust anchors, or None if in doubt."""
+    def check(self, proof: bytes, pixel_hash: bytes | None) -> Sibling | None:
+        """Verify the proof file of another image of the batch, which has `pixel_hash`. Return None if in doubt."""
         before, after = self.around_record
         if len(proof) > MAX_EVIDENCE_BYTES or not proof.startswith(before):
             return None
@@ -63,7 +64,7 @@ class SharedProof:
         try:
             item = RecordProof.of(unpack(own, max_bytes=MAX_EVIDENCE_BYTES))
             record = Record.decode(item.record)
-            if subject.pixel_hash != record.pixel_hash or (
+            if pixel_hash != record.pixel_hash or (
                 counts and not self._are_absent(counts, item.index, record)
             ):
                 return None
@@ -76,17 +77,37 @@ class SharedProof:
             )
         except ConsensusError:
             return None
-        provenance = replace(self.provenance, record=record, record_index=item.index)
-        return replace(
-            self.claim, provenance=provenance, verdict=restate_checks(self.claim.verdict, provenance, subject)
-        )
+        return Sibling(self, record, item.index, proof)
 
     def _are_absent(self, encoded: bytes, index: int, record: Record) -> bool:
-        counts = Counts.of(unpack(encoded, max_bytes=MAX_EVIDENCE_BYTES))
+        counts = _read_counts(encoded)
         roots, batch = self.evidence.sub_roots, self.provenance.batch
         check_count(roots, withdrawn_key(batch, index), counts.withdrawn)
         check_count(roots, attested_key(batch, index, record.pixel_hash), counts.attested)
         return not _has_counts(counts)
+
+
+class Sibling(NamedTuple):
+    """A verified proof of an image that nobody has withdrawn or attested, in a batch that has no problem."""
+
+    shared: SharedProof
+    record: Record
+    record_index: int
+    proof: bytes
+
+    def claim(self, subject: Subject) -> JudgedClaim:
+        """Return what `judge_claim` gives for this proof under the same trust anchors."""
+        first = self.shared.claim
+        provenance = replace(self.shared.provenance, record=self.record, record_index=self.record_index)
+        return replace(
+            first, provenance=provenance, verdict=restate_checks(first.verdict, provenance, subject)
+        )
+
+
+@lru_cache(maxsize=1024)
+def _read_counts(encoded: bytes) -> Counts:
+    """Decode the proofs of an image's counts. Where a chain has few counts, many images have the same proofs."""
+    return Counts.of(unpack(encoded, max_bytes=MAX_EVIDENCE_BYTES))
 
 
 def _has_counts(counts: Counts | None) -> bool:

@@ -28,18 +28,21 @@ def test_shortcut_agrees_with_full_verification(version):
     proof, record = second.encode(), payload.records[1]
     for file_hash in (None, record.file_hash, bytes(32)):
         subject = Subject(pixel_hash=record.pixel_hash, file_hash=file_hash)
-        assert shared.judge(proof, subject) == judge_claim(second, subject, own)
+        assert shared.check(proof, record.pixel_hash).claim(subject) == judge_claim(second, subject, own)
     for at, byte in enumerate(proof):
-        assert shared.judge(proof[:at] + bytes([byte ^ 1]) + proof[at + 1 :], subject) is None, at
-        assert shared.judge(proof[:at], subject) is None, at
-    assert shared.judge(proof + b"\0", subject) is None
+        assert shared.check(proof[:at] + bytes([byte ^ 1]) + proof[at + 1 :], subject.pixel_hash) is None, at
+        assert shared.check(proof[:at], subject.pixel_hash) is None, at
+    assert shared.check(proof + b"\0", subject.pixel_hash) is None
 
     subject = Subject(pixel_hash=payload.records[2].pixel_hash)
-    assert shared.judge(proof, subject) is None
-    assert shared.judge(withdrawn.encode(), subject) is None
+    assert shared.check(proof, subject.pixel_hash) is None
+    assert shared.check(withdrawn.encode(), subject.pixel_hash) is None
     assert SharedProof.of(withdrawn, judge_claim(withdrawn, subject, own)) is None
     if first.counts is not None:
         for counts in (withdrawn.counts, first.counts):
             assert (
-                shared.judge(replace(first, record=withdrawn.record, counts=counts).encode(), subject) is None
+                shared.check(
+                    replace(first, record=withdrawn.record, counts=counts).encode(), subject.pixel_hash
+                )
+                is None
             )

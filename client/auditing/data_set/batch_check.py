@@ -10,12 +10,12 @@ import secrets
 from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.auditing.image.audit import Audit
-from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem
+from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem, OrdinaryHash, audited
 from facechain.client.auditing.image.bulk_inputs import AuditInput
 from facechain.client.auditing.image.regeneration_result import overruled
 from facechain.client.auditing.image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
@@ -80,13 +80,12 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Job:
+class _Job(NamedTuple):
     member: BatchMember
     match: Match | None = None
     """The image's file. None if it is absent, or if no folder is audited."""
     is_drawn: bool = False
-    asked: Audited | None = None
+    asked: Audited | OrdinaryHash | None = None
     """The audit of the record's pixel hash, if there is a node."""
 
 
@@ -130,10 +129,12 @@ class _BatchCheck:
         self._problems: defaultdict[ImageProblem, list[str]] = defaultdict(list)
 
     async def run(self) -> BatchAudit:
-        needs_each = self._may_wait() or self._options.listener.needs_every_image
+        needs_each = self._may_regenerate() or self._options.listener.needs_every_image
         jobs = self._present()
         try:
-            await self._work_on(jobs, self._check if needs_each else self._check_or_count)
+            await self._work_on(
+                jobs, self._check if needs_each else self._check_or_count, may_wait=self._may_regenerate()
+            )
         finally:
             with suppress(ValueError):  # after a second cancellation, a thread may still be taking a job
                 jobs.close()  # ends the worker processes
@@ -141,7 +142,9 @@ class _BatchCheck:
             return self._result()
         for stray in sorted(self._files.strays, key=lambda stray: stray.name):
             self._report_stray(stray)
-        await self._work_on(self._absent(self._files), self._check_absent)
+        await self._work_on(
+            self._absent(self._files), self._check_absent, may_wait=self._trust.client is not None
+        )
         return await in_thread(self._with_files, self._result(), self._files)
 
     def _result(self) -> BatchAudit:
@@ -230,12 +233,12 @@ class _BatchCheck:
                 yield _Job(member=member)
 
     async def _work_on(
-        self, jobs: Iterator[_Job], check: Callable[[_Job], Awaitable[Audited | None]]
+        self, jobs: Iterator[_Job], check: Callable[[_Job], Awaitable[Audited | None]], *, may_wait: bool
     ) -> None:
         files = self._files
         total = len(self._batch) if files is None or not self._options.subset else len(files.contents)
         asked = self._asked(jobs)
-        results = map_ahead(check, asked) if self._may_wait() else _map_in_turn(check, asked)
+        results = map_ahead(check, asked) if may_wait else _map_in_turn(check, asked)
         async with aclosing(results):
             async for item in results:
                 if item is not None:
@@ -243,11 +246,10 @@ class _BatchCheck:
                 self._counts["done"] += 1
                 self._options.listener.progress(self._counts["done"], total)
 
-    def _may_wait(self) -> bool:
-        """Return whether the check of an image may wait for a node or a generator."""
-        if self._trust.client is not None or self._options.policy.regenerate:
-            return True
-        return any(names_portraits(part.provenance) for part in self._batch.parts)
+    def _may_regenerate(self) -> bool:
+        """Return whether the check of an image may wait for a generator."""
+        policy = self._options.policy
+        return bool(policy.regenerate) or any(names_portraits(part.provenance) for part in self._batch.parts)
 
     async def _asked(self, jobs: Iterator[_Job]) -> AsyncGenerator[_Job, None]:
         """Take the jobs in a thread, since that reads the files, and add the node's answer to each."""
@@ -258,11 +260,11 @@ class _BatchCheck:
             return
         async with aclosing(with_audits(self._trust, jobs, _pixel_hash_of)) as pairs:
             async for job, asked in pairs:
-                yield replace(job, asked=asked)
+                yield job._replace(asked=asked)
 
     def _own_proof(self, job: _Job) -> Audit | None:
         """Return the audit of a job's pixel hash, and count it if it cannot rule out a withdrawal."""
-        asked = None if job.asked is None else job.asked.audit
+        asked = None if job.asked is None else audited(job.asked).audit
         claim = own_claim(job.member, asked)
         if claim is None or claim.provenance is None or claim.provenance.attested_keys is None:
             self._counts["withdrawals not proven"] += 1
@@ -271,11 +273,13 @@ class _BatchCheck:
     async def _check_or_count(self, job: _Job) -> Audited | None:
         """Check an image, or only count it and return None if an equivalent file has already passed.
 
-        Without a node or a generator, all unchanged files of a part get the same result. That result is
-        therefore built only for the first file.
+        Without a generator, all unchanged files of a part get the same result, unless their own proofs show
+        something about them. That result is therefore built only for the first file.
         """
         member, match = job.member, job.match
         if match is None or not _is_unchanged(match) or member.index in member.part.withdrawn:
+            return await self._check(job)
+        if job.asked is not None and not _proves_nothing_else(job.asked, member):
             return await self._check(job)
         kind = (member.part.id, match.image.is_bare_png)
         if kind in self._passed:
@@ -299,7 +303,7 @@ class _BatchCheck:
         )
         if job.asked is not None and asked is None:
             self._note(ImageProblem.INVALID, name)
-            return replace(job.asked, name=name, problem=ImageProblem.INVALID)
+            return replace(audited(job.asked), name=name, problem=ImageProblem.INVALID)
         if asked is not None and asked.result is Result.FAILED:
             audit = replace(asked, image=image)
         else:
@@ -407,6 +411,15 @@ def _is_unchanged(match: Match) -> bool:
     image, record = match.image, match.member.record
     has_hashes = (image.file_hash, image.pixel_hash) == (record.file_hash, record.pixel_hash)
     return has_hashes and match.is_in_place and not match.changed
+
+
+def _proves_nothing_else(asked: Audited | OrdinaryHash, member: BatchMember) -> bool:
+    """Return whether a node's proofs show this very record, and that nobody has withdrawn or attested the image."""
+    return isinstance(asked, OrdinaryHash) and any(
+        (item.shared.provenance.batch, item.record_index) == (member.part.id, member.index)
+        and item.shared.provenance.attested_keys is not None
+        for item in asked.proofs.siblings
+    )
 
 
 def _pixel_hash_of(job: _Job) -> AuditInput:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
-from facechain.client.auditing.image.bulk_audit import GROUP_MAX, Audited, audit_each
+from facechain.client.auditing.image.bulk_audit import GROUP_MAX, Audited, OrdinaryHash, verify_each
 from facechain.client.auditing.image.image_reading import AuditedImage, read_image
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import UsageError
@@ -133,7 +133,7 @@ async def from_thread(items: Iterator[ItemT]) -> AsyncGenerator[ItemT, None]:
 
 async def with_audits(
     trust: NodeAndNetwork, items: Iterator[ItemT], as_input: Callable[[ItemT], AuditInput]
-) -> AsyncGenerator[tuple[ItemT, Audited], None]:
+) -> AsyncGenerator[tuple[ItemT, Audited | OrdinaryHash], None]:
     """Yield each item with the node's verified answer about it. The items are taken in a thread."""
     waiting: deque[ItemT] = deque()
 
@@ -142,7 +142,7 @@ async def with_audits(
             waiting.append(item)
             yield as_input(item)
 
-    audits = audit_each(trust.node, inputs(), trusted=trust.trusted, trust_store=trust.trust_store)
+    audits = verify_each(trust.node, inputs(), trusted=trust.trusted, trust_store=trust.trust_store)
     async with aclosing(audits):
         async for found in audits:
             yield waiting.popleft(), found

@@ -15,7 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.auditing.image.audit import Audit
-from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem
+from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem, audited
 from facechain.client.auditing.image.bulk_inputs import AuditInput
 from facechain.client.auditing.image.published_seed import published_seed
 from facechain.client.auditing.image.regenerator import Regenerator, map_ahead
@@ -190,8 +190,8 @@ class LooseCheck:
             return AuditInput(name=prefix + item.entry.name, read=partial(_image_of, item))
 
         async with aclosing(with_audits(self._trust, items, as_input)) as pairs:
-            async for item, found in pairs:
-                entry = item.entry
+            async for item, answer in pairs:
+                entry, found = item.entry, audited(answer)
                 yield entry, replace(found, problem=ImageProblem.FOREIGN) if entry.is_other_format else found
 
     async def _check(self, regenerator: Regenerator, pair: tuple[Entry, Audited]) -> tuple[Entry, Audited]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 from facechain.client.auditing.image.audit import (
@@ -15,8 +14,9 @@ from facechain.client.auditing.image.audit import (
     Audit,
     AuditedRegistration,
     Unproven,
-    audit_hash,
+    audit_of,
 )
+from facechain.client.auditing.image.registration_evidence import judge_claims
 from facechain.client.base.errors import NotFoundError
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.consensus.audit.batch_image_status import status_in_batch
@@ -60,7 +60,14 @@ async def is_proven_gone(
     if _shows_withdrawn(member, asked) or _shows_erased(member, asked):
         return True
     record, place = member.record, (member.part.id, member.index)
-    audit = partial(audit_hash, client, trusted=member.part.provenance.network_id, trust_store=trust_store)
+    trusted = member.part.provenance.network_id
+
+    async def audit(digest: bytes, ready: tuple[bytes, ...] | None = None) -> Audit:
+        found = await judge_claims(
+            client, digest, None, trusted=trusted, trust_store=trust_store, ready=ready
+        )
+        return audit_of(found, digest, None, trusted)
+
     with suppress(NotFoundError, Unproven):
         if member.is_erased and _shows_erased(member, await audit(record.file_hash)):
             return True

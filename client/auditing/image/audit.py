@@ -262,7 +262,7 @@ async def audit_hash(
     """
     judge = partial(judge_claims, client, trusted=trusted, trust_store=trust_store)
     found = await judge(digest, None, ready=ready)
-    return _audit(await _as_for_the_file(client, digest, found, judge), digest, None, trusted)
+    return audit_of(await _as_for_the_file(client, digest, found, judge), digest, None, trusted)
 
 
 async def _as_for_the_file(
@@ -316,7 +316,7 @@ async def audit_image(
     lookup = await look_up(registry)
     match = lookup.match
     proofs = registry.proofs[None if match is None else match.pixel_hash]
-    found = _audit(
+    found = audit_of(
         JudgedClaims(judgement=lookup.judgement, proofs=proofs), image.digest, image.without_pixels(), trusted
     )
     likeness = None if match is None or match.distance is None else match
@@ -375,8 +375,8 @@ def audit_proof(
         trust_store.remember(judgement.primary.seen)
     found = JudgedClaims(judgement=judgement, proofs=(proof,))
     if isinstance(image, bytes):
-        return _audit(found, image, None, trusted)
-    return _audit(found, image.pixel_hash or image.file_hash, image, trusted)
+        return audit_of(found, image, None, trusted)
+    return audit_of(found, image.pixel_hash or image.file_hash, image, trusted)
 
 
 def check_proof(
@@ -400,7 +400,8 @@ def check_proof(
     return AuditedRegistration.of(claim, proof)
 
 
-def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trusted: bytes | None) -> Audit:
+def audit_of(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trusted: bytes | None) -> Audit:
+    """Return the audit of `image`, or of the hash `digest`, whose registrations have been verified."""
     judgement = found.judgement
     return Audit(
         result=judgement.result,

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Generator, Iterator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import islice
@@ -19,11 +20,11 @@ from facechain.client.base.errors import ClientError, ExitCode
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.short_repr import short_repr
 
-from .audit import Unproven, audit_hash, audit_image
+from .audit import Unproven, audit_hash, audit_image, audit_of
 from .bulk_inputs import ImageFile
 from .evidence_json import UNREADABLE, printable_name
 from .image_reading import AuditedImage, read_image, read_small
-from .registration_evidence import PrefetchedVerifier
+from .registration_evidence import OrdinaryProofs, PrefetchedVerifier
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.cut_off import CutOff
@@ -171,6 +172,28 @@ class Audited:
         return content
 
 
+@dataclass(frozen=True, slots=True)
+class OrdinaryHash:
+    """A pixel hash whose proofs are verified and show nothing but its registrations.
+
+    Building an `Audited` takes longer than that check, so it is left to the callers that need one.
+    """
+
+    name: str
+    digest: bytes
+    proofs: OrdinaryProofs
+    trusted: bytes | None
+
+
+def audited(found: Audited | OrdinaryHash) -> Audited:
+    """Return the whole result for an answer of `verify_each`."""
+    if isinstance(found, Audited):
+        return found
+    return Audited(
+        name=found.name, audit=audit_of(found.proofs.judged(None), found.digest, None, found.trusted)
+    )
+
+
 async def audit_each(
     client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> AsyncGenerator[Audited, None]:
@@ -178,7 +201,17 @@ async def audit_each(
 
     A failure of the node raises ClientError instead, since it would affect all the remaining audits.
     """
+    async with aclosing(verify_each(client, asked, trusted=trusted, trust_store=trust_store)) as results:
+        async for found in results:
+            yield audited(found)
+
+
+async def verify_each(
+    client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
+) -> AsyncGenerator[Audited | OrdinaryHash, None]:
+    """Do the same as `audit_each`, but build no result for an ordinary hash."""
     groups = _Groups(client, asked)
+    verifier = PrefetchedVerifier(trusted, trust_store)
     ahead = asyncio.ensure_future(groups.next())
     try:
         while group := await ahead:
@@ -186,7 +219,9 @@ async def audit_each(
             while group:
                 has_proofs = any(ready for *_, ready in group)
                 own = await trust_store.at(client) if trust_store is not None and has_proofs else None
-                judged = await in_thread(_judge_some, group, PrefetchedVerifier(trusted, trust_store, own))
+                if own is not verifier.own:
+                    verifier = PrefetchedVerifier(trusted, trust_store, own)
+                judged = await in_thread(_judge_some, group, verifier)
                 group = group[len(judged) :]
                 for item in judged:
                     yield await _audit_one(client, item, trusted=trusted, trust_store=trust_store)
@@ -201,8 +236,10 @@ async def audit_each(
 
 async def _audit_one(
     client: NodeApi, item: PrefetchedInput, *, trusted: bytes | None, trust_store: TrustStore | None
-) -> Audited:
+) -> Audited | OrdinaryHash:
     name, found, ready = item
+    if isinstance(found, bytes) and isinstance(ready, OrdinaryProofs):
+        return OrdinaryHash(name, found, ready, trusted)
     if isinstance(found, ClientError):
         return Audited(name=name, audit=None, error=found)
     try:

@@ -7,6 +7,7 @@ earlier audits saved. This module decides which evidence and headers to request.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.not_found_reliability import Search
     from facechain.consensus.audit.proof_file_format import Evidence
-    from facechain.consensus.audit.sibling_proofs import SharedProof
+    from facechain.consensus.audit.sibling_proofs import SharedProof, Sibling
     from facechain.consensus.block import SealedHeader
     from facechain.consensus.params import Genesis
 
@@ -33,6 +34,9 @@ Claims: TypeAlias = "dict[bytes, Evidence]"
 
 CLAIMS_MAX: Final = 16
 """Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
+
+SHARED_PROOFS_MAX: Final = 2 * CLAIMS_MAX
+"""For how many batches a bulk audit remembers the part of a proof that all their images share."""
 
 TIP_TRIES: Final = 3
 """How often an image's proofs are fetched again if the node's newest block changes while they are checked."""
@@ -55,15 +59,31 @@ class JudgedClaims:
     proofs: tuple[bytes, ...]
 
 
-PrefetchedEvidence: TypeAlias = "tuple[bytes, ...] | JudgedClaims"
+@dataclass(frozen=True, slots=True)
+class OrdinaryProofs:
+    """The verified proofs of all registrations of an image, none of which shows a problem or an attestation."""
+
+    siblings: tuple[Sibling, ...]
+
+    def judged(self, subject: Subject | None) -> JudgedClaims:
+        """Return the audit's result for `subject`, or for the image's pixel hash."""
+        from facechain.consensus.audit.evidence_verification import Subject
+        from facechain.consensus.audit.judgement import combine
+
+        subject = subject or Subject(pixel_hash=self.siblings[0].record.pixel_hash)
+        claims = tuple(item.claim(subject) for item in self.siblings)
+        return JudgedClaims(judgement=combine(claims), proofs=tuple(item.proof for item in self.siblings))
+
+
+PrefetchedEvidence: TypeAlias = "tuple[bytes, ...] | OrdinaryProofs | JudgedClaims"
 """Work already done for an image in a bulk audit: its fetched proof files, or the result of verifying them."""
 
 
 class PrefetchedVerifier:
     """Verifies proof files that a bulk audit has already downloaded.
 
-    It is faster than `judge_claims`, because it sends no requests and loads the auditor's saved headers only
-    once.
+    It is faster than `judge_claims`, because it sends no requests, loads the auditor's saved headers only
+    once, and verifies only once what the proofs of one batch have in common.
     """
 
     def __init__(
@@ -72,29 +92,31 @@ class PrefetchedVerifier:
         """`own` is what `TrustStore.at` returned for the node that sent the proofs."""
         self._trusted = trusted
         self._trust_store = trust_store
-        self._kept = own
-        self._shared: SharedProof | None = None
+        self.own = self._kept = own
+        self._shared: deque[SharedProof] = deque(maxlen=SHARED_PROOFS_MAX)
 
     def judge(
         self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
-    ) -> JudgedClaims | None:
+    ) -> OrdinaryProofs | JudgedClaims | None:
         """Verify the already downloaded proof files (`evidence`) of the image with the hash `digest`.
 
         Return None if that is not enough to finish the audit: if the node must be asked for more, or if the
         auditor's saved headers or checkpoint must be updated.
         """
-        from facechain.consensus.audit.evidence_verification import Subject
-        from facechain.consensus.audit.judgement import Result, judge, judgement_of
+        proofs = tuple(dict.fromkeys(evidence))
+        known = [
+            self._as_sibling(proof, digest if subject is None else subject.pixel_hash) for proof in proofs
+        ]
+        if known and None not in known:
+            return OrdinaryProofs(tuple(filter(None, known)))
+
+        from facechain.consensus.audit.judgement import Result, judge
         from facechain.consensus.audit.proof_file_format import Evidence
         from facechain.consensus.audit.sibling_proofs import SharedProof
         from facechain.consensus.base.errors import DecodeError
 
-        if self._shared is not None and len(evidence) == 1:
-            claim = self._shared.judge(evidence[0], subject or Subject(pixel_hash=digest))
-            if claim is not None:
-                return JudgedClaims(judgement=judgement_of((claim,), claim), proofs=evidence)
         try:
-            claims = {proof: Evidence.decode(proof) for proof in evidence}
+            claims = {proof: Evidence.decode(proof) for proof in proofs}
         except DecodeError:
             return None
         own = self._anchors(claims)
@@ -106,9 +128,16 @@ class PrefetchedVerifier:
         )
         if has_news or found.result is Result.UNVOUCHED:
             return None
-        if len(evidence) == 1:
-            self._shared = SharedProof.of(claims[evidence[0]], found.claims[0]) or self._shared
-        return JudgedClaims(judgement=found, proofs=tuple(claims))
+        for item, claim, sibling in zip(claims.values(), found.claims, known, strict=True):
+            if sibling is None and (shared := SharedProof.of(item, claim)) is not None:
+                self._shared.appendleft(shared)
+        return JudgedClaims(judgement=found, proofs=proofs)
+
+    def _as_sibling(self, proof: bytes, pixel_hash: bytes | None) -> Sibling | None:
+        for shared in self._shared:
+            if (found := shared.check(proof, pixel_hash)) is not None:
+                return found
+        return None
 
     def _anchors(self, claims: Claims) -> TrustAnchors:
         from facechain.consensus.audit.judgement import TrustAnchors
@@ -148,6 +177,8 @@ async def judge_claims(
     """
     from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
 
+    if isinstance(ready, OrdinaryProofs):
+        return ready.judged(subject)
     if isinstance(ready, JudgedClaims):
         return ready
     own = TrustAnchors(network_id=trusted) if trust_store is None else await trust_store.at(client)
