@@ -635,7 +635,8 @@ class AsyncNodeClient:
         )
         folder = await in_thread(read_request, request, lambda *_: None)
         plan = await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
-        return plan.with_mistakes(await likely_mistakes(self.api, self._outbox(), folder, request))
+        mistakes = await likely_mistakes(self.api, self._outbox(), folder, request)
+        return plan.with_mistakes(mistake.warning for mistake in mistakes)
 
     async def resume(
         self,
@@ -686,12 +687,19 @@ class AsyncNodeClient:
                 off the node until now, and you did not pass `yes`, or they have private content that `disclose` does
                 not name.
         """
+        from facechain.client.submitting.gate.first_upload import check_first_upload
         from facechain.client.submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
         request = SubmitRequest(attach=attach, register=register, disclose=disclosed_kinds(disclose), yes=yes)
         return await upload_copy(
-            client, outbox, Path(copy), request, dry_run=dry_run, on_progress=on_progress
+            client,
+            outbox,
+            Path(copy),
+            request,
+            gate=check_first_upload,
+            dry_run=dry_run,
+            on_progress=on_progress,
         )
 
     def _submitter(

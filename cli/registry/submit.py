@@ -341,7 +341,7 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
 
         plan = await plan_batch(client, outbox, folder, request, genesis)
         mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, request))
-        plan = plan.with_mistakes(mistakes)
+        plan = plan.with_mistakes(mistake.warning for mistake in mistakes)
         return plan, await author_name(client, request.author) if client and request.author else None
 
     plan, name = _with_optional_node(target, check, needs_node=request.network is None)

@@ -11,6 +11,7 @@ from facechain.cli.common.questions import require_yes
 from facechain.cli.common.submit_image_batch import SubmissionTarget
 from facechain.cli.errors import ExitCode
 from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.gate.first_upload import check_first_upload
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy, upload_copy
 from facechain.media.files.image_finder import join_names
@@ -32,7 +33,14 @@ def upload_files(
     async def upload(client: NodeApi) -> UploadedCopy:
         client, outbox = client.persistent_for(target.timeout), target.outbox
         return await upload_copy(
-            client, outbox, path, request, dry_run=dry_run, on_progress=progress, before_publishing=ask
+            client,
+            outbox,
+            path,
+            request,
+            gate=check_first_upload,
+            dry_run=dry_run,
+            on_progress=progress,
+            before_publishing=ask,
         )
 
     with bars() as progress:

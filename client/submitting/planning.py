@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
 
     from .delivery import Progress
-    from .likely_mistakes import LikelyMistake
     from .request import SubmitRequest
 
 
@@ -89,9 +88,9 @@ class BatchPlan:
         """Return the plan with additional warnings."""
         return replace(self, warnings=(*self.warnings, *further))
 
-    def with_mistakes(self, mistakes: Sequence[LikelyMistake]) -> BatchPlan:
-        """Return the plan with the warnings about these likely mistakes."""
-        return replace(self, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
+    def with_mistakes(self, warnings: Iterable[str]) -> BatchPlan:
+        """Return the plan with these warnings about likely mistakes."""
+        return replace(self, likely_mistakes=tuple(warnings))
 
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""

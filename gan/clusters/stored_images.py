@@ -17,10 +17,10 @@ from facechain.gan.data.ingest_statistics import IngestStatistics
 from facechain.gan.data.list_files import list_files
 from facechain.gan.data.thumbnails import thumbnail
 from facechain.gan.errors import DatasetError
-from facechain.gan.existing_images.folder_guards import is_crop
 from facechain.gan.result_folders import face_folder, is_chart
 from facechain.media.files.file_origin import origin_of_paths, origin_of_source
 from facechain.media.files.nested_archives import open_container
+from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 
 from .clustering import Clustering, ClusteringOptions, cluster_features, feature_rows
 from .face_attributes import FaceFeatures
@@ -71,7 +71,8 @@ class StoredImages:
             if origin_of_source(source, [self.path, *self._ends()]).real_faces:
                 return True
         names = {self.faces.names[number] for number in shown}
-        return any(file.name in names and is_crop(file) for file in list_files(self.path, IngestStatistics()))
+        files = (file for file in list_files(self.path, IngestStatistics()) if file.name in names)
+        return any(read_origin_label(file.read()) is OriginLabel.REAL_FACES for file in files)
 
     def _ends(self) -> list[Path]:
         """Return one file of each folder, since records may lie above it, and every link, which may lead anywhere."""

@@ -35,7 +35,7 @@ def refuse_sheets(names: Sequence[str]) -> None:
     """Raise DisclosureRefusedError if there are any of these sheets of real faces. Nothing can allow them."""
     if names:
         reason = f"these are sheets of real faces: {join_names(names)}"
-        raise DisclosureRefusedError([Refusal(reason=reason, safer_step="move them out of the folder")])
+        raise DisclosureRefusedError.of([Refusal(reason=reason, safer_step="move them out of the folder")])
 
 
 async def _check_crops(batch: Candidate) -> Refusal | None:
@@ -109,7 +109,7 @@ async def pass_gate(batch: Candidate) -> None:
         if Disclosure.CROPS in refusals:  # no hash of a real face may reach a node
             break
     if refusals:
-        raise DisclosureRefusedError(list(refusals.values()), refusals, batch.draft.disclose)
+        raise DisclosureRefusedError.of(list(refusals.values()), refusals, batch.draft.disclose)
 
 
 async def try_gate(batch: Candidate) -> bool:

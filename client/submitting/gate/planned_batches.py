@@ -47,4 +47,4 @@ async def check_planned(
             if not is_seed_random or await is_seed_public(client, [outbox], seed_commitment):
                 refusals[Disclosure.SEED] = seed_refusal("this batch", PUBLIC if is_seed_random else TYPED)
     if refusals:
-        raise DisclosureRefusedError(list(refusals.values()), refusals, disclose)
+        raise DisclosureRefusedError.of(list(refusals.values()), refusals, disclose)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Self, TypeAlias
 
 from facechain.client.base.errors import RefusedError, UsageError
 from facechain.consensus.base.steps import Plan, Step, StepKind
@@ -35,22 +35,30 @@ def _in_python(options: Mapping[str, str | None]) -> str:
 
 
 class DisclosureRefusedError(RefusedError):
-    """A batch would make something private public, and its author has not asked for that.
-
-    `kinds` has the values for `disclose` with which it would pass. It is empty if nothing can allow the batch.
-    """
+    """A batch would make something private public, and its author has not asked for that."""
 
     code: str = "disclosure-refused"
     saved_as: str | None = None
     """The name of the refused draft, if it waits in the outbox."""
 
-    def __init__(
-        self, refusals: Sequence[Refusal], kinds: Collection[Disclosure] = (), disclosed: Iterable[str] = ()
-    ) -> None:
-        super().__init__(f"nothing was published, because {'; and '.join(item.reason for item in refusals)}")
-        self.kinds = tuple(map(str, kinds))
-        self._refusals, self._disclosed = refusals, tuple(disclosed)
-        self.advice = self.ways_forward(_in_python)
+    kinds: tuple[str, ...] = ()
+    """The values for `disclose` with which the batch would pass. Empty if nothing can allow it."""
+    _refusals: tuple[Refusal, ...] = ()
+    _disclosed: tuple[str, ...] = ()
+
+    @classmethod
+    def of(
+        cls, refusals: Sequence[Refusal], kinds: Collection[Disclosure] = (), disclosed: Iterable[str] = ()
+    ) -> Self:
+        """Combine what the checks of `kinds` have found in a batch whose author has `disclosed` other kinds."""
+        error = cls(f"nothing was published, because {'; and '.join(item.reason for item in refusals)}")
+        error.kinds, error._refusals, error._disclosed = (
+            tuple(map(str, kinds)),
+            tuple(refusals),
+            tuple(disclosed),
+        )
+        error.advice = error.ways_forward(_in_python)
+        return error
 
     def ways_forward(self, spell: Spelling, *, first: str | None = None) -> Plan:
         """Return the steps that the author can take, the safest first. `first` replaces the safer ones."""

@@ -34,7 +34,6 @@ from facechain.system.errors import FileRejected
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .copied_batches import BatchSearch, CopiedBatch
 from .file_upload import ImageUpload, Progress, files_in_states
-from .first_upload import check_first_upload
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -127,6 +126,7 @@ async def upload_copy(
     path: Path,
     request: SubmitRequest,
     *,
+    gate: Callable[[NodeApi, Outbox, Path, SubmitRequest, CopiedBatch], Awaitable[None]],
     dry_run: bool = False,
     on_progress: Progress = lambda *_: None,
     before_publishing: Callable[[Sequence[str]], object] = _refuse_publishing,
@@ -140,7 +140,8 @@ async def upload_copy(
 
     Of the `request`, only the patterns, `upload`, `disclose` and `yes` count. Without `upload`, only file lists are uploaded.
     Without `yes`, `before_publishing` gets the warnings about batches whose files would become public for the first
-    time. If it raises an error, as it does by default, nothing is uploaded.
+    time. If it raises an error, as it does by default, nothing is uploaded. Each such batch must first pass the `gate`,
+    which is `check_first_upload`.
 
     Raises:
         NotFoundError: no batch on the node's chain has these images.
@@ -164,7 +165,7 @@ async def upload_copy(
             own, others = _with_lists(own), []
         else:
             others, first_uploads = await _first_uploads(
-                client, copy, own, others, partial(check_first_upload, client, outbox, path, request)
+                client, copy, own, others, partial(gate, client, outbox, path, request)
             )
             warnings += first_uploads
             if first_uploads and not (request.yes or dry_run):

@@ -136,6 +136,7 @@ def test_an_incomplete_search_cannot_tell(
     assert "search" in found.judgement.headline
 
 
+@pytest.mark.usefixtures("mixed_folders")
 def test_transparent_deep_and_animated_images_are_registered_and_shown(image_node, tmp_path, capsys):
     first, second, third, fourth = (Image.open(io.BytesIO(make_picture(n).data)) for n in range(4))
     first.putalpha(Image.linear_gradient("L").resize(first.size))

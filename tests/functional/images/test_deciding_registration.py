@@ -177,7 +177,7 @@ def test_a_dispute_brings_nothing_back_and_submit_warns(net, is_mined):
     net.json("erase one/1.png --key lab --wait 1 --yes")
     recover_from_theft(net)
     net.node.node.blocks_after_submit = int(is_mined)
-    code, text = net.run("submit --batch one --key new --wait 0")
+    code, text = net.run("submit --batch one --key new --wait 0 --yes")
     assert code == 0
     assert re.search(r"were withdrawn.*: 0\.png\.", text)
     net.node.seal()
@@ -187,15 +187,16 @@ def test_a_dispute_brings_nothing_back_and_submit_warns(net, is_mined):
 def test_withdrawing_the_thiefs_batch_hides_what_it_made_public(net):
     publish(net, "one", more="--unpublished")
     Path("one/2.png").unlink()
-    thiefs = publish(net, "one")
+    thiefs = publish(net, "one", more="--disclose withheld")
     recover_from_theft(net)
     assert fate(net, "one/0.png")[1]
     assert retract(net, thiefs, "alice")[0] == 0
-    net.run("submit --batch one --key other --wait 1")
+    net.run("submit --batch one --key other --wait 1 --disclose withheld --yes")
     assert fate(net, "one/0.png") == ("verified", False)
 
 
 @pytest.mark.parametrize("key, is_mined", [("lab", True), ("new", False)])
+@pytest.mark.usefixtures("mixed_folders")
 def test_an_erased_image_does_not_return_in_another_file(net, key, is_mined):
     publish(net, "one")
     net.json("erase one/0.png --key lab --wait 1 --yes")

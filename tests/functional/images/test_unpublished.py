@@ -138,7 +138,7 @@ def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(
     folder.mkdir()
     for name, picture in (("19840312", SECRET), ("47110815", OTHER)):
         (folder / f"{name}.png").write_bytes(picture.data)
-    assert submit(capsys, folder, choice)["warnings"] == []
+    assert submit(capsys, folder, choice, "--disclose", "previews")["warnings"] == []
     for number, picture in enumerate((SECRET, OTHER)):
         audit = output(capsys, "audit", picture.pixel_hash.hex())
         assert audit["claims"][0]["story"]["generator_index"] == number

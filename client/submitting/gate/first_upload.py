@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.batch.private_content import search_files
 from facechain.client.submitting.batch_parts import registered_records
-from facechain.client.submitting.gate.candidate import Candidate
-from facechain.client.submitting.gate.checks import pass_gate
 from facechain.client.submitting.outbox.store import Draft
 from facechain.consensus.image_records import Records
+
+from .candidate import Candidate
+from .checks import pass_gate
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.outbox.store import Outbox
     from facechain.client.submitting.request import SubmitRequest
-
-    from .copied_batches import CopiedBatch
+    from facechain.client.submitting.uploads.copied_batches import CopiedBatch
 
 
 async def check_first_upload(
