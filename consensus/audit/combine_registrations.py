@@ -159,14 +159,15 @@ def combined_reasons(
 
     `primary` is the one of `registrations` that decides the audit result. Its problems come first, most
     severe first. They are followed by a note on each other registration that has a serious problem. If
-    `primary` has one itself, all other registrations are noted.
+    `primary` has one itself, the registrations of all other keys are noted.
     """
     own = sorted(primary.reasons, key=lambda reason: -reason.severity)
     is_valid = result_of(primary.reasons) is Result.VERIFIED
     others = []
     for item in registrations:
         grave = [reason.text for reason in item.reasons if reason.severity is Severity.BAD]
-        if item is not primary and (grave or not is_valid):
+        disagrees = not is_valid and not (item.author and item.author == primary.author)
+        if item is not primary and (grave or disagrees):
             state = (
                 f", and for that registration {', and '.join(grave)}"
                 if grave

@@ -62,6 +62,12 @@ OPEN_POSTS: Final = frozenset(
     }
 )
 """POST routes that change nothing, and therefore need only read access."""
+SIGN_IN_PAGE: Final = """<!doctype html>
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
+<title>Token required</title><h1>This node needs a token</h1>
+<p>Reload the page, and type the token as the password. The user name does not matter.</p>
+<p>If you have no token, ask the node's operator for one.</p></html>
+"""
 
 
 def _check_access(request: web.Request, context: ApiContext) -> None:
@@ -109,6 +115,8 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
         response = not_modified_or(request, await _run(request, handler, context))
     except ApiProblem as problem:
         response = problem.response()
+        if problem.code == "token-required" and "text/html" in request.headers.get("Accept", ""):
+            response.text, response.content_type = SIGN_IN_PAGE, "text/html"
     except web.HTTPException as error:
         response = _allowed(request, error) or _http_problem(request, error).response()
     except StoreError as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
+from urllib.parse import urlencode
 
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.payloads import ImageBatch
@@ -12,6 +13,7 @@ from facechain.media.dataset.file_list import ListedFile
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import stage_details
+from facechain.node.api.views.batch_summary import BatchSummary
 from facechain.node.api.views.served_folder import README_BYTES, ServedFolder, file_rule, served_folder
 from facechain.system.errors import FileRejected
 
@@ -19,6 +21,7 @@ from .file_groups import FileGroup, groups_of
 from .image_grid import is_published_file
 from .readme_html import FileLink, readme_html, readme_opening, readme_paths, readme_plain_text
 from .readme_links import linked_files
+from .revocation_status import ImageStatuses
 from .set_indexes import PageIndexes
 
 
@@ -43,7 +46,7 @@ def folder_view(
 
     groups: tuple[FileGroup, ...] = ()
     with suppress(FileRejected, OSError):  # the list may have been deleted since the overview was read
-        groups = groups_of(folder.stored_list)
+        groups = groups_of(folder.stored_list, _left_out_files(snapshot, data["summary"]))
     rows = [
         (
             group,
@@ -58,12 +61,15 @@ def folder_view(
     readme = folder.readme_text()
     is_markdown = overview.readme is not None and overview.readme.path.lower() == "README.md".lower()
     html = _linked_readme(snapshot, folder, readme, is_shown, indexes) if readme and is_markdown else None
+    offered = summary.files - (data["images"] - data["available_images"])
     return {
         "route": _route(folder),
         "list_hash": folder.recorded.digest.hex(),
         "totals": summary,
+        "files": offered,
+        "withholds_attachments": not all(is_shown(file) for file in overview.attachments if file.size_bytes),
         "groups": [(group, files) for group, files in rows if files],
-        "is_all_grouped": sum(group.count for group in groups) == summary.files,
+        "is_all_grouped": sum(group.count for group in groups) >= offered,
         "lacks_files": not all(held),
         "is_elsewhere": summary.shards > 0 or (has_no_image and not any(held)),
         "has_files_beside_shards": summary.shards > 0 and (any(held) or has_loose_image),
@@ -74,6 +80,16 @@ def folder_view(
         "opening": readme_opening(readme) if readme else "",
         "image_paths": _image_paths(snapshot, folder, data, is_shown, has_shards=summary.shards > 0),
     }
+
+
+def _left_out_files(snapshot: ChainSnapshot, summary: BatchSummary) -> frozenset[bytes]:
+    statuses = ImageStatuses(snapshot)
+    return frozenset(
+        opened.records[index].file_hash
+        for part in summary.parts
+        if (absent := part.absent()) and (opened := statuses.open(part.id))
+        for index in absent
+    )
 
 
 def _route(folder: ServedFolder) -> str:
@@ -91,11 +107,14 @@ def _linked_readme(
     linked = linked_files(snapshot, folder, readme_paths(text), indexes)
     # A batch's page is one level below the site's root.
     links = {path: FileLink(address="#files") for path in linked.folders}
+    links |= {
+        path: FileLink(address=f"?{urlencode({'folder': path})}#images") for path in linked.image_folders
+    }
     for path, file in linked.files.items():
         if not is_shown(file):
             continue
         if file.is_image:
-            links[path] = FileLink(address=f"../image/{file.digest.hex()}")
+            links[path] = FileLink(address=f"../image/{file.digest.hex()}?batch={folder.batch.hex()}")
         elif file.size_bytes and folder.holds(file):
             address = f"../{_route(folder)}{file.digest.hex()}"
             links[path] = FileLink(address=address, saved_as=path.rpartition("/")[2])
@@ -112,7 +131,11 @@ def _image_paths(
 ) -> dict[int, str]:
     """Return the paths that may be shown for the images on the page, by each image's number in the batch."""
     faces = [*data["page"].faces, *(face for row in data["people_rows"] for face in row["faces"])]
-    numbers = [face["number"] for face in faces if not face["against"] and (face["held"] or not has_shards)]
+    numbers = [
+        face["number"]
+        for face in faces
+        if not (face["against"] or face["left_out"]) and (face["held"] or not has_shards)
+    ]
     if not numbers:
         return {}
     parts = list(map(bytes.fromhex, data["parts"]))

@@ -47,15 +47,14 @@ from .set_indexes import PageIndexes
 FORMATS_SAMPLED: Final = 8
 """From this many files, the page takes the formats of all."""
 _LOAD: Final = "\n".join(card.LOAD_LINES)
-_LOAD_FOLDER: Final = """import datasets
+_LOAD_FOLDER: Final = """from facechain.client import ImageDataset
 
-splits = datasets.load_dataset("imagefolder", data_dir="FOLDER")
-for name, data in splits.items():
-    print(name, data[0])"""
-"""The code sample that loads an author's own folder, which need not have a split called "train".
+data = ImageDataset("FOLDER")
+pixels, labels = data[0]
+print(len(data), data.names[0], pixels.shape, labels)"""
+"""The code sample that loads an author's own folder.
 
-It names the loader, because such a folder has no facechain card. `datasets` could otherwise mistake the
-folder's tables for the data.
+`datasets` would fail on a table that names a removed image, and may silently drop images or labels of a set with splits.
 """
 _INSTALL: Final = {
     "warning": card.INSTALL_WARNING,
@@ -77,7 +76,7 @@ def card_view(
     stages = {fact.id: fact.stage for fact in snapshot.revocations().sources_of(header)}
     generation = next((item for item in stages.values() if item.stage_type is StageType.GENERATION), None)
     is_hidden = hides_card(snapshot, parts, header)
-    published: tuple[LabelColumn, ...] | None = data["published"]
+    published: tuple[LabelColumn, ...] | None = () if data["has_own_table"] else data["published"]
     recipe, row = data["recipe"], dict[str, object]({CLUSTER: 0} if data["clusters"] else {})
     if recipe is not None:
         row |= portrait_columns(recipe.seed, 0, recipe.options, "")
@@ -114,6 +113,8 @@ def card_view(
         "variety": about.variety and f"{about.variety}. {VARIETIES[about.variety]}",
         "croissant": croissant,
         "refusal": refusal,
+        "is_subset": data["summary"].available < data["images"] - data["summary"].removed
+        or bool(folder and folder["withholds_attachments"]),
         "zip_name": zip_name(link.batch),
         "portraits_max": context.config.download_portraits_max,
         "operator_url": context.config.operator_url,

@@ -24,6 +24,7 @@ from facechain.media.portraits.labels import person_attributes, portrait_request
 from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
 from facechain.media.portraits.recipe import PortraitRecipe
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import batch_not_found
 from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.base.sized_cache import SizedCache
 from facechain.node.proofs.revocation_status import RevocationReader
@@ -107,6 +108,14 @@ class LabelCache:
         labels = self._parts.get(statement.id) or PartLabels(snapshot, statement)
         self._parts.put(statement.id, labels, _PART_BYTES + _IMAGE_BYTES * len(labels.clusters))
         return labels
+
+    def of_part(self, snapshot: ChainSnapshot, part: bytes) -> PartLabels:
+        """Like `of`, but read the part's block only if its labels are not cached. Raises `ApiProblem` 404."""
+        if (labels := self._parts.get(part)) is not None:
+            return labels
+        if (stored := snapshot.chain.statement(part)) is None:
+            raise batch_not_found(part)
+        return self.of(snapshot, stored[1])
 
 
 def _signed_options(snapshot: ChainSnapshot, header: BatchHeader) -> dict[str, str]:

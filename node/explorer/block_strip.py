@@ -15,7 +15,7 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.proofs.left_out_images import spread
 
 from .block_list import BlockList
-from .image_grid import face_view, is_public_image
+from .image_grid import covers
 from .revocation_status import ImageStatuses
 
 FACES_OF_A_BLOCK: Final = 4
@@ -77,10 +77,5 @@ def _faces(snapshot: ChainSnapshot, objects: ImageFileStore | None, height: int)
     for batch, header in islice(
         ((batch, header) for batch, header in batches if header.public), BATCHES_TRIED_MAX
     ):
-        for index in spread(range(header.record_count), IMAGES_TRIED_MAX):
-            if is_public_image(snapshot, objects, statuses, batch, index) and (
-                opened := statuses.open(batch)
-            ):
-                face = face_view(opened, index, objects)
-                if face["held"]:
-                    yield face
+        indexes = spread(range(header.record_count), IMAGES_TRIED_MAX)
+        yield from covers(snapshot, objects, statuses, ((batch, index) for index in indexes))

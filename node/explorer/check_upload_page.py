@@ -24,7 +24,7 @@ from facechain.node.api.handlers.server_config_and_context import ApiContext, co
 
 from .audit_result import audit_view, data_url
 from .batch_proof_check import check_batch_proof
-from .image_grid import is_held
+from .image_grid import source_of
 from .page_helpers import node_url, show_page, uploaded_files
 from .portrait_check import Regenerated, check_portrait
 from .proof_check import check_proof, is_proof
@@ -55,7 +55,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
     elif proof:
         checked = await context.reader.view(lambda found: check_proof(found, proof, upload))
     shown = _displayed_files(found, checked)
-    held = await context.reader.run(lambda: {item.hex() for item in shown if is_held(context.objects, item)})
+    held = await context.reader.run(lambda: {item.hex(): source_of(context.objects, item) for item in shown})
     signed = await _download_url(context, upload, found) if upload and found else None
     page = await show_page(
         request,
@@ -79,7 +79,11 @@ def _sort_files(files: Mapping[str, bytes]) -> tuple[bytes, bytes]:
     image, proof = files.get("image", b""), files.get("proof", b"")
     if not image and not proof:
         raise ApiProblem(
-            400, "bad-request", "no file was sent; choose a file and try again", expected="a file", got="none"
+            400,
+            "bad-request",
+            "no file was sent, or the file is empty; choose another one and try again",
+            expected="a file",
+            got="none",
         )
     if not _is_about_an_image(image):
         return image, proof

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -14,7 +14,7 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.store.schema import Table
 
 from .gallery_data import TRIED_MAX, clusters_in, rank_by_typicality
-from .image_grid import face_view, is_public_image
+from .image_grid import covers
 from .revocation_status import ImageStatuses
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts
@@ -31,10 +31,13 @@ class Cluster:
     """One cluster, or the images that are in none."""
 
     number: int | None
-    images: int
     spread: float | None
     typical: NDArray[np.uint32]
-    """The numbers of its most typical images, in that order."""
+    """The numbers of its images, the most typical first."""
+
+    @property
+    def images(self) -> int:
+        return len(self.typical)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,9 +56,21 @@ class ClusterIndex:
         return [cluster for cluster in self.clusters if cluster.number is not None]
 
 
-def cluster_index(snapshot: ChainSnapshot, parts: SetParts, indexes: PageIndexes) -> ClusterIndex | None:
-    """Return the clusters of a batch, or None while they are being ranked."""
-    return indexes.get(snapshot, ("clusters", parts.ids), partial(_build, parts), images=parts.images)
+def cluster_index(
+    snapshot: ChainSnapshot, parts: SetParts, is_available: NDArray[np.bool_], indexes: PageIndexes
+) -> ClusterIndex | None:
+    """Return the clusters of a batch's available images, or None while they are being ranked."""
+    index = indexes.get(snapshot, ("clusters", parts.ids), partial(_build, parts), images=parts.images)
+    if index is None or is_available.all():
+        return index
+    return _largest_first(
+        replace(item, typical=item.typical[is_available[item.typical]]) for item in index.clusters
+    )
+
+
+def _largest_first(clusters: Iterable[Cluster]) -> ClusterIndex:
+    remaining = (cluster for cluster in clusters if cluster.images)
+    return ClusterIndex(clusters=tuple(sorted(remaining, key=lambda cluster: -cluster.images)))
 
 
 def cluster_column(snapshot: ChainSnapshot, parts: SetParts) -> NDArray[np.uint16]:
@@ -74,13 +89,12 @@ def _build(parts: SetParts, snapshot: ChainSnapshot) -> ClusterIndex:
     clusters = (
         Cluster(
             number=None if number == NO_CLUSTER else number,
-            images=len(ranked),
             spread=spread,
-            typical=ranked[:TRIED_MAX].astype(np.uint32),
+            typical=ranked.astype(np.uint32),
         )
         for number, ranked, spread in rank_by_typicality(column, _perceptual_hashes(snapshot, parts))
     )
-    return ClusterIndex(clusters=tuple(sorted(clusters, key=lambda cluster: -cluster.images)))
+    return _largest_first(clusters)
 
 
 def _perceptual_hashes(snapshot: ChainSnapshot, parts: SetParts) -> NDArray[np.uint8] | None:
@@ -103,14 +117,8 @@ def cluster_tiles(
     statuses = ImageStatuses(snapshot)
 
     def typical_face(cluster: Cluster) -> dict[str, Any] | None:
-        for image in cluster.typical.tolist():
-            part, index = parts.locate(image)
-            opened = statuses.open(part)
-            if opened is None or not opened.batch.public:
-                return None
-            if is_public_image(snapshot, objects, statuses, part, index):
-                return face_view(opened, index, objects)
-        return None
+        candidates = map(parts.locate, cluster.typical[:TRIED_MAX].tolist())
+        return next(covers(snapshot, objects, statuses, candidates), None)
 
     return [
         {"cluster": item.number, "images": item.images, "spread": item.spread, "face": typical_face(item)}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -25,19 +24,19 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.limits import FACES_PER_PAGE
 from facechain.node.api.base.parameters import read_uint
 from facechain.node.api.views.batch_parts import stage_details
-from facechain.node.api.views.batch_summary import SummaryReader
-from facechain.node.api.views.batch_versions import versions_view
+from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
+from facechain.node.api.views.batch_versions import known_versions
 from facechain.node.api.views.data_sets import common_size
 from facechain.node.api.views.image_registrations import stage_summary
-from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.chain_index import Place
+from facechain.node.proofs.left_out_images import spread
 
 from .batch_facts import ShownPart, facts_view
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .batch_model import generator_view
 from .cluster_index import cluster_index, cluster_tiles
 from .folder_index import FolderIndex
-from .image_grid import Page, add_revocation_status, face_view, paginate
+from .image_grid import Page, add_revocation_status, covers, face_view, paginate
 from .revocation_status import ImageStatuses
 from .set_filters import AuthorsFilters, authors_filters, read_authors_filters
 from .set_indexes import PageIndexes
@@ -85,7 +84,9 @@ class DataSet:
         objects: ImageFileStore | None,
         parts: SetParts,
         labels: Sequence[PartLabels],
+        summary: BatchSummary,
     ) -> None:
+        self._snapshot, self.is_available = snapshot, summary.availability()
         self._objects, self._parts, self._labels = objects, parts, labels
         self._statuses = ImageStatuses(snapshot)
         recipes = {item.recipe for item in labels}
@@ -94,22 +95,29 @@ class DataSet:
     def _column(self, name: str) -> Column:
         return np.concatenate([item.column(name) for item in self._labels])
 
+    def _available(self, name: str) -> Column:
+        return self._column(name)[self.is_available]
+
     def summary(self) -> dict[str, Any]:
-        """Return the numbers of images and people, and how the images divide into clusters and attributes."""
-        clusters, sizes = np.unique(self._column(CLUSTER), return_counts=True)
+        """Return the numbers of images and people, and how the available ones divide into clusters and attributes."""
+        clusters, sizes = np.unique(self._available(CLUSTER), return_counts=True)
         counted = dict(zip(clusters.tolist(), sizes.tolist(), strict=True))
         counted.pop(NO_CLUSTER, None)
         return {
             "images": self._parts.images,
-            "people": len(np.unique(self._column(PERSON))) if self._recipe else None,
+            "people": len(np.unique(self._available(PERSON))) if self._recipe else None,
             "clusters": counted,
             "lists_clusters": len(counted) <= CLUSTERS_LISTED_MAX,
             "attributes": ATTRIBUTES if self._recipe else {},
-            "make_up": {name: self._counts(name) for name in PERSON_ATTRIBUTES if self._recipe},
+            "make_up": {
+                name: self._counts(name)
+                for name in PERSON_ATTRIBUTES
+                if self._recipe and self.is_available.any()
+            },
         }
 
     def _counts(self, name: str) -> dict[str, int]:
-        counts = np.bincount(self._column(name), minlength=len(ATTRIBUTES[name]))
+        counts = np.bincount(self._available(name), minlength=len(ATTRIBUTES[name]))
         return dict(zip(ATTRIBUTES[name], counts.tolist(), strict=True))
 
     @property
@@ -118,16 +126,17 @@ class DataSet:
         return self._recipe
 
     def preview(self) -> list[dict[str, Any]]:
-        """Return a few images from all over the batch, of those that this node shows and that are not withdrawn."""
-        total = self._parts.images
-        spread = [at * total // (2 * PREVIEW_FACES) for at in range(2 * PREVIEW_FACES)]
-        faces = (face for at in dict.fromkeys((*spread[::2], *spread[1::2])) for face in self._faces([at]))
-        return list(islice((face for face in faces if face["held"] and not face["against"]), PREVIEW_FACES))
+        """Return a few images from all over the batch."""
+        tried = spread(self.is_available.nonzero()[0].tolist(), 2 * PREVIEW_FACES)
+        order = tried if len(tried) <= PREVIEW_FACES else (*tried[::2], *tried[1::2])
+        faces = covers(self._snapshot, self._objects, self._statuses, map(self._parts.locate, order))
+        return list(islice(faces, PREVIEW_FACES))
 
     def browse(self, query: Mapping[str, str], filters: AuthorsFilters, number: int) -> dict[str, Any]:
         """Return page `number` of the images that a query asks for.
 
         Attributes that the batch lacks are ignored. A folder or published label that is not on offer matches nothing.
+        An image that is left out matches no filter and is not counted, but keeps its tile in the unfiltered list.
 
         If a person has several images, each gets a row, and `people_rows` is filled instead of `page.faces`.
         """
@@ -137,7 +146,7 @@ class DataSet:
         matches = filters.matching(by_author := read_authors_filters(query))
         is_wanted = np.zeros(self._parts.images, bool) if matches is None else matches
         for name, value in wanted.items():
-            is_wanted &= self._column(name) == value
+            is_wanted &= (self._column(name) == value) & self.is_available
         images = is_wanted.nonzero()[0]
         faces, rows = [], []
         if self._recipe and self._recipe.options.per_person > 1 and PERSON not in wanted:
@@ -146,7 +155,8 @@ class DataSet:
             number, pages, shown = paginate(len(people), PEOPLE_PER_PAGE, number)
             for person in people[shown]:
                 own = images[person_of_image == person].tolist()
-                rows.append({"images": len(own), "faces": self._faces(own[:FACES_PER_ROW])})
+                count, faces_of_row = int(self.is_available[own].sum()), self._faces(own[:FACES_PER_ROW])
+                rows.append({"images": count, "has_more": len(own) > FACES_PER_ROW, "faces": faces_of_row})
         else:
             number, pages, shown = paginate(len(images), FACES_PER_PAGE, number)
             faces = self._faces(images[shown].tolist())
@@ -155,6 +165,7 @@ class DataSet:
         } | by_author
         return {
             "page": Page(faces=faces, number=number, pages=pages, total=len(images)),
+            "matching_images": int(self.is_available[images].sum()),
             "people_rows": rows,
             "chosen": chosen,
             "is_filter_unknown": matches is None,
@@ -185,25 +196,26 @@ def data_set_view(
     indexes: PageIndexes,
 ) -> dict[str, Any] | None:
     """Return the template values of a batch's page, or None unless the statement is a mined batch with its records."""
-    stored = snapshot.chain.statement(statement_id)
-    if stored is None or stored[1].header.batch is None:
+    place = snapshot.chain.place_of(statement_id)
+    if (
+        place is None
+        or snapshot.chain.header_at(place)[1].batch is None
+        or snapshot.chain.is_pruned(place.height)
+    ):
         return None
     parts, summaries = SetParts.read(snapshot, statement_id), SummaryReader(snapshot, objects)
     ids, headers = parts.ids, parts.headers
-    of_parts = [labels.of(snapshot, part) for _, part in filter(None, map(snapshot.chain.statement, ids))]
-    data, summary = DataSet(snapshot, objects, parts, of_parts), summaries.of(ids)
-    publication, files = snapshot.files.publication_at(snapshot.chain, stored[0]), summaries.files(summary)
+    of_parts, summary = [labels.of_part(snapshot, part) for part in ids], summaries.of(ids)
+    data = DataSet(snapshot, objects, parts, of_parts, summary)
+    publication, files = snapshot.files.publication_at(snapshot.chain, place), summaries.files(summary)
     size_bytes = files.size_bytes if publication is Publication.PUBLISHED else None
     filters = AuthorsFilters(parts=parts, summary=summary, folders=FolderIndex(), columns=())
     if publication is Publication.PUBLISHED:
         filters = authors_filters(snapshot, objects, parts, summary, indexes)
-    height, checkpoint = max(place.height for place in parts.places), snapshot.state.checkpoint()
+    height, checkpoint = max(item.height for item in parts.places), snapshot.state.checkpoint()
     counts = data.summary()
-    clusters = cluster_index(snapshot, parts, indexes) if counts["clusters"] else None
+    clusters = cluster_index(snapshot, parts, data.is_available, indexes) if counts["clusters"] else None
     largest = () if clusters is None else clusters.numbered[:CLUSTERS_SHOWN]
-    versions: dict[str, Any] = {"earlier": [], "later": []}
-    with suppress(IndexIncomplete):
-        versions = versions_view(snapshot, statement_id, summaries)
     return {
         **counts,
         **data.browse(query, filters, number),
@@ -215,10 +227,10 @@ def data_set_view(
         "author": snapshot.chain.header_at(parts.places[0])[1].author.hex(),
         "claimed_as": _claimed_as(snapshot, headers),
         "version": version_number(stage_details(snapshot, headers[0])),
-        "versions": versions,
+        "versions": known_versions(snapshot, statement_id, summaries),
         **common_size(headers),
         "summary": summary,
-        "available_images": summary.available if publication is Publication.PUBLISHED else summary.registered,
+        "available_images": summary.available,
         "files": files,
         "download_bytes": size_bytes,
         "zip_bytes": size_bytes and size_bytes + _zip_overhead(len(ids), summary.available),

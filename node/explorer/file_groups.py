@@ -51,23 +51,26 @@ class _Series:
     """The first few files and the last file, so that a pattern derived from them matches the rest."""
 
 
-_GROUPS: Final = SizedCache[Path, tuple[FileGroup, ...]](16 * 2**20)
+_GROUPS: Final = SizedCache[tuple[Path, int], tuple[FileGroup, ...]](16 * 2**20)
 _GROUPING: Final = threading.Lock()
 
 
-def groups_of(stored: StoredList) -> tuple[FileGroup, ...]:
-    """Return the groups of files in a stored file list.
+def groups_of(stored: StoredList, left_out: frozenset[bytes]) -> tuple[FileGroup, ...]:
+    """Return the groups of files in a stored file list, without the images whose hashes are in `left_out`.
 
     The call blocks, and raises the errors of `StoredList`.
     """
-    if (groups := _GROUPS.get(stored.path)) is None:
+    key = stored.path, hash(left_out)
+    if (groups := _GROUPS.get(key)) is None:
         with _GROUPING:  # requests that arrive together share the work
-            if (groups := _GROUPS.get(stored.path)) is None:
-                groups = group_files(stored.files_and_shards())
-                paths = (file.path for group in groups for file in group.examples)
-                _GROUPS.put(
-                    stored.path, groups, _FILE_BYTES + sum(4 * len(path) + _FILE_BYTES for path in paths)
+            if (groups := _GROUPS.get(key)) is None:
+                groups = group_files(
+                    file
+                    for file in stored.files_and_shards()
+                    if not (file.is_image and file.digest in left_out)
                 )
+                paths = (file.path for group in groups for file in group.examples)
+                _GROUPS.put(key, groups, _FILE_BYTES + sum(4 * len(path) + _FILE_BYTES for path in paths))
     return groups
 
 

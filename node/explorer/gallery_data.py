@@ -1,7 +1,7 @@
 """Prepares the data for the explorer's gallery pages, which show data sets, batches, clusters, models and producers.
 
 It chooses sample images for each batch, and the most typical image of each cluster (group of similar images).
-It never chooses an image that was withdrawn, or that was signed by a key later found to be compromised.
+It never chooses an image that is withdrawn, disputed, erased or hidden.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.built_in_models import facts_of
-from facechain.media.pixels.perceptual_hashing import HASH_BYTES as PHASH_BYTES
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.accounts import role_entries
 from facechain.node.api.views.batch_parts import batch_title
+from facechain.node.api.views.batch_versions import known_versions
 from facechain.node.api.views.data_sets import (
     DataSetQuery,
     DataSetReader,
@@ -32,12 +32,9 @@ from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.api.views.revocation_status import reasons_view
 from facechain.node.api.views.statements import stage_view
 from facechain.node.index.catalogue import Catalogue, CatalogueEntry
-from facechain.node.index.chain_index import Place
-from facechain.node.proofs.batch_cache import CachedBatch
 from facechain.node.proofs.related_statements import RelatedStatements
-from facechain.node.store.schema import Table
 
-from .image_grid import face_view, verified_indexes
+from .image_grid import covers
 from .revocation_status import ImageStatuses
 from .withdrawal_date import withdrawal_view
 
@@ -49,7 +46,7 @@ FACES_OF_A_BATCH: Final = 12
 FACES_OF_A_DATA_SET: Final = 4
 FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
-"""Maximum number of images in a batch or cluster that are tried as the gallery's sample. Withdrawn ones are skipped."""
+"""Maximum number of images in a batch or cluster that are tried as the gallery's sample."""
 BATCHES_SEARCHED_MAX: Final = 20
 """Number of a model's newest batches that are searched for sample images. Some may be private or withdrawn."""
 MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
@@ -75,7 +72,7 @@ class Gallery:
             samples = (
                 face
                 for part in item["parts"][:FACES_OF_A_DATA_SET]
-                for face in self.batch(bytes.fromhex(part), faces=FACES_OF_A_DATA_SET).get("faces", ())
+                for face in self._samples(bytes.fromhex(part), FACES_OF_A_DATA_SET)
             )
             item["faces"] = list(islice(samples, FACES_OF_A_DATA_SET))
         return page
@@ -99,11 +96,8 @@ class Gallery:
             "terms": None if all(map(self._snapshot.text.hides, ids)) else combined_terms(images),
         }
 
-    def batch(self, batch: bytes, *, faces: int = FACES_OF_A_BATCH) -> dict[str, Any]:
-        """Return the data for the gallery's summary of one batch: author, size and up to `faces` sample images.
-
-        For variety, the samples come from different clusters (groups of similar images) where possible.
-        """
+    def batch(self, batch: bytes) -> dict[str, Any]:
+        """Return the data for the gallery's summary of one batch: author, size, version and sample images."""
         snapshot = self._snapshot
         place, entry = snapshot.chain.place_of(batch), snapshot.state.stage(batch)
         opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
@@ -120,48 +114,35 @@ class Gallery:
         }
         if opened is None:
             return card
-        import numpy as np
-
-        clusters = clusters_of(opened)
-        names, first = np.unique(clusters, return_index=True)
-        shown: list[int] = []
-        if opened.batch.public:
-            order = dict.fromkeys((*map(int, first), *range(min(TRIED_MAX, len(clusters)))))
-            shown = list(islice(verified_indexes(order, opened, self._faces), faces))
+        available = self._faces.summaries.of((batch,)).availability()
+        clusters = set(clusters_in(opened.records)[available].tolist()) - {NO_CLUSTER}
+        versions = known_versions(snapshot, batch, self._faces.summaries)
         return {
             **card,
             "title": batch_title(snapshot, opened.batch, (batch,)),
-            "images": len(clusters),
-            "clusters": int((names != NO_CLUSTER).sum()),
+            "images": len(available),
+            "available_images": int(available.sum()),
+            "clusters": len(clusters),
+            "version": versions["version"],
+            "is_replaced": versions["replaced"],
             "public": opened.batch.public,
             "model": stage_summary(snapshot, opened.batch.model),
             "part": opened.batch.part_index + 1,
             "parts": opened.batch.part_count,
-            "faces": [face_view(opened, number, self._objects) for number in shown],
+            "faces": self._samples(batch, FACES_OF_A_BATCH),
         }
 
-    def clusters(self, place: Place, opened: CachedBatch) -> list[dict[str, Any]]:
-        """Return the data for the clusters (groups of similar images) of one part of a batch, largest first.
-
-        Each cluster is shown by its most typical image: the one whose perceptual hash is closest to those of
-        the others. Pages count all the parts, with the module `cluster_index`.
-        """
+    def _samples(self, batch: bytes, count: int) -> list[dict[str, Any]]:
+        """Return up to `count` images of a batch. For variety, they come from different clusters where possible."""
         import numpy as np
 
-        column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
-        phashes = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, PHASH_BYTES)
-        found = []
-        for name, numbers, spread in rank_by_typicality(clusters_of(opened), phashes):
-            middle = next(verified_indexes(map(int, numbers[:TRIED_MAX]), opened, self._faces), None)
-            found.append(
-                {
-                    "cluster": None if name == NO_CLUSTER else name,
-                    "images": len(numbers),
-                    "spread": spread,
-                    "face": None if middle is None else face_view(opened, middle, self._objects),
-                }
-            )
-        return sorted(found, key=lambda item: -item["images"])
+        if (opened := self._faces.open(batch)) is None or not opened.batch.public:
+            return []
+        available = np.flatnonzero(self._faces.summaries.of((batch,)).availability())
+        _, first = np.unique(clusters_in(opened.records)[available], return_index=True)
+        order = dict.fromkeys((*available[first[:TRIED_MAX]].tolist(), *available[:TRIED_MAX].tolist()))
+        faces = covers(self._snapshot, self._objects, self._faces, ((batch, index) for index in order))
+        return list(islice(faces, count))
 
     def model(self, entry: CatalogueEntry) -> dict[str, Any]:
         """Return the data for the gallery's summary of a generator model: description, evaluations and sample images."""
@@ -197,18 +178,9 @@ class Gallery:
     def _made_with(self, batches: list[CatalogueEntry]) -> list[dict[str, Any]]:
         """Return sample images of a generator model, from the first of its `batches` that has any to show."""
         for entry in batches:
-            faces = self.batch(entry.id, faces=FACES_OF_A_MODEL).get("faces", [])
-            if faces:
-                return list(faces)
+            if faces := self._samples(entry.id, FACES_OF_A_MODEL):
+                return faces
         return []
-
-
-def clusters_of(opened: CachedBatch) -> NDArray[np.uint16]:
-    """Return, for each image in a batch, the number of the cluster (group of similar images) that it belongs to.
-
-    The number is stored in the last two bytes of the image's record.
-    """
-    return clusters_in(opened.records)
 
 
 def clusters_in(records: Records) -> NDArray[np.uint16]:

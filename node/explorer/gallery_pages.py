@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -65,17 +67,23 @@ async def gallery(request: web.Request) -> web.Response:
     text = request.query.get("author")
     author = None if text is None else read_hash(text, "author")
 
-    def compute(snapshot: ChainSnapshot) -> tuple[list[dict[str, Any]], int]:
-        skip = (number - 1) * BATCHES_PER_PAGE
-        found, total = catalogue.newest(snapshot, 0, author=author, skip=skip, limit=BATCHES_PER_PAGE)
+    def compute(snapshot: ChainSnapshot) -> dict[str, Any]:
+        found, page = _paged(partial(catalogue.newest, snapshot, 0, author=author), BATCHES_PER_PAGE, number)
         shown = Gallery(snapshot, context.objects)
-        return [shown.batch(entry.id) for entry in found], total
+        return page | {"batches": [shown.batch(entry.id) for entry in found]}
 
-    batches, total = await context.reader.view(compute)
-    pages = max(-(-total // BATCHES_PER_PAGE), 1)
-    return await show_page(
-        request, "gallery.html", batches=batches, total=total, number=number, pages=pages, author=text
-    )
+    return await show_page(request, "gallery.html", author=text, **await context.reader.view(compute))
+
+
+def _paged(
+    find: Callable[..., tuple[list[CatalogueEntry], int]], per_page: int, asked: int
+) -> tuple[list[CatalogueEntry], dict[str, Any]]:
+    """Return the entries on a page, or on the last page if there are fewer, and the pager's template values."""
+    found, total = find(skip=(asked - 1) * per_page, limit=per_page)
+    number, pages, shown = paginate(total, per_page, asked)
+    if number != asked:
+        found, _ = find(skip=shown.start, limit=per_page)
+    return found, {"total": total, "number": number, "pages": pages}
 
 
 async def clusters(request: web.Request) -> web.Response:
@@ -90,16 +98,19 @@ async def clusters(request: web.Request) -> web.Response:
 
     def compute(snapshot: ChainSnapshot, indexes: PageIndexes) -> dict[str, Any]:
         parts = SetParts.read(snapshot, batch)
+        summary = SummaryReader(snapshot, context.objects).of(parts.ids)
         shown = {
             "id": batch.hex(),
             "title": parts.title(snapshot),
-            "images": parts.images,
-            "result": SummaryReader(snapshot, context.objects).of(parts.ids).result.value,
+            "images": summary.available,
+            "summary": summary,
+            "result": summary.result.value,
             "part": None if parts.is_whole else parts.headers[0],
         }
         if cluster is not None:
-            return {"batch": shown, "faces": _cluster_page(snapshot, context, parts, cluster, number)}
-        index = cluster_index(snapshot, parts, indexes) or ClusterIndex(clusters=())
+            images = ((cluster_column(snapshot, parts) == cluster) & summary.availability()).nonzero()[0]
+            return {"batch": shown, "faces": _cluster_page(snapshot, context, parts, images.tolist(), number)}
+        index = cluster_index(snapshot, parts, summary.availability(), indexes) or ClusterIndex(clusters=())
         at, pages, on_page = paginate(len(index.clusters), CLUSTERS_PER_PAGE, number)
         tiles = cluster_tiles(snapshot, context.objects, parts, index.clusters[on_page])
         return {"batch": shown, "clusters": tiles, "total": len(index.numbered), "number": at, "pages": pages}
@@ -111,14 +122,14 @@ async def clusters(request: web.Request) -> web.Response:
 
 
 def _cluster_page(
-    snapshot: ChainSnapshot, context: ApiContext, parts: SetParts, cluster: int, number: int
+    snapshot: ChainSnapshot, context: ApiContext, parts: SetParts, images: list[int], number: int
 ) -> FacePage:
     """Return page `number` of the images in one cluster."""
-    images, statuses = (cluster_column(snapshot, parts) == cluster).nonzero()[0], ImageStatuses(snapshot)
+    statuses = ImageStatuses(snapshot)
     number, pages, on_page = paginate(len(images), FACES_PER_PAGE, number)
     faces = [
         face_view(opened, index, context.objects)
-        for part, index in map(parts.locate, images[on_page].tolist())
+        for part, index in map(parts.locate, images[on_page])
         if (opened := statuses.open(part)) is not None
     ]
     add_revocation_status(faces, statuses)
@@ -130,15 +141,12 @@ async def models(request: web.Request) -> web.Response:
     context, catalogue = context_of(request), request.app[CATALOGUE]
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
 
-    def compute(snapshot: ChainSnapshot) -> tuple[list[dict[str, Any]], int]:
-        skip = (number - 1) * MODELS_PER_PAGE
-        found, total = catalogue.newest(snapshot, StageType.TRAINING, skip=skip, limit=MODELS_PER_PAGE)
+    def compute(snapshot: ChainSnapshot) -> dict[str, Any]:
+        found, page = _paged(partial(catalogue.newest, snapshot, StageType.TRAINING), MODELS_PER_PAGE, number)
         shown = Gallery(snapshot, context.objects)
-        return [shown.model(entry) for entry in found], total
+        return page | {"models": [shown.model(entry) for entry in found]}
 
-    found, total = await context.reader.view(compute)
-    pages = max(-(-total // MODELS_PER_PAGE), 1)
-    return await show_page(request, "models.html", models=found, total=total, number=number, pages=pages)
+    return await show_page(request, "models.html", **await context.reader.view(compute))
 
 
 async def model(request: web.Request) -> web.Response:
@@ -146,18 +154,18 @@ async def model(request: web.Request) -> web.Response:
     model_id, context = path_hash(request, "id"), context_of(request)
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
 
-    def compute(snapshot: ChainSnapshot) -> tuple[dict[str, Any], list[dict[str, Any]], int]:
+    def compute(snapshot: ChainSnapshot) -> dict[str, Any]:
         entry = snapshot.state.stage(model_id)
         if entry is None or entry.stage_type != StageType.TRAINING:
             raise not_found(STATEMENT_NOT_FOUND, f"no model has the id {model_id.hex()}", got=model_id.hex())
-        shown, skip = Gallery(snapshot, context.objects), (number - 1) * BATCHES_PER_PAGE
-        found, total = snapshot.catalogue.made_with(snapshot, model_id, skip=skip, limit=BATCHES_PER_PAGE)
+        shown = Gallery(snapshot, context.objects)
+        found, page = _paged(
+            partial(snapshot.catalogue.made_with, snapshot, model_id), BATCHES_PER_PAGE, number
+        )
         card = shown.model(CatalogueEntry(entry.height, model_id, entry.author, entry.stage_type))
-        return card, [shown.batch(batch.id) for batch in found], total
+        return page | {"model": card, "batches": [shown.batch(batch.id) for batch in found]}
 
-    card, batches, total = await context.reader.view(compute)
-    pages = max(-(-total // BATCHES_PER_PAGE), 1)
-    return await show_page(request, "model.html", model=card, batches=batches, number=number, pages=pages)
+    return await show_page(request, "model.html", **await context.reader.view(compute))
 
 
 async def producers(request: web.Request) -> web.Response:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Any
 
 from facechain.consensus.audit.combine_registrations import Result
@@ -16,6 +17,16 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.proofs.batch_cache import CachedBatch
 
 from .revocation_status import ImageStatuses
+
+
+class Source(StrEnum):
+    """Where the picture of an image comes from."""
+
+    NONE = ""
+    NODE = "node"
+    """This node has the file, or regenerates it."""
+    PEER = "peer"
+    """A peer may have the file, which turns out only when the picture is requested."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,12 +71,16 @@ def add_revocation_status(faces: Iterable[dict[str, Any]], standings: ImageStatu
     """Flag the displayed images that are no longer trustworthy, so that the page can label them.
 
     Each dictionary in `faces` gets the key `against`. Its value is a word such as `withdrawn` or `disputed`,
-    or None if nothing is wrong with the image.
+    or None if nothing is wrong with the image. It also gets `left_out`, which is a `LeftOut` or None.
     """
     for face in faces:
         batch, pixels = bytes.fromhex(face["batch"]), bytes.fromhex(face["pixel_hash"])
         result = standings.of_image(batch, face["index"], pixels)
         face["against"] = None if result is Result.VERIFIED else result.value
+        face["left_out"] = standings.why_left_out(batch, face["index"])
+        face["is_shared"] = standings.is_shared(pixels)
+        if face["left_out"]:
+            face["held"] = Source.NONE
 
 
 def _faces(
@@ -102,8 +117,10 @@ def _face(
         "generator_index": record.generator_index,
         "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
         "public": public,
-        "held": is_held(objects, record.file_hash),
+        "held": source_of(objects, record.file_hash),
         "against": None,
+        "left_out": None,
+        "is_shared": False,
     }
 
 
@@ -115,23 +132,7 @@ def face_view(opened: CachedBatch, index: int, objects: ImageFileStore | None) -
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
 
 
-def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: ImageStatuses) -> Iterator[int]:
-    """Yield those of the positions `numbers` in a batch whose images are still trustworthy.
-
-    An image is skipped if it or its whole batch was withdrawn. It is also skipped if the key that signed the
-    batch was later found to be compromised.
-    """
-    batch = opened.statement.id
-    if standings.of_batch(batch) is not Result.VERIFIED:
-        return
-    for number in numbers:
-        if standings.of_image(batch, number, opened.records[number].pixel_hash) is Result.VERIFIED:
-            yield number
-
-
-def is_public_image(
-    snapshot: ChainSnapshot, objects: ImageFileStore | None, statuses: ImageStatuses, batch: bytes, index: int
-) -> bool:
+def is_public_image(snapshot: ChainSnapshot, statuses: ImageStatuses, batch: bytes, index: int) -> bool:
     """Return whether a page may choose to show the image at position `index` in a batch, and its path.
 
     It may not if the image is private, unpublished, withdrawn, disputed, erased or hidden.
@@ -142,12 +143,23 @@ def is_public_image(
         return False
     if snapshot.files.publication_at(chain, place) is not Publication.PUBLISHED:
         return False
-    if index not in verified_indexes([index], opened, statuses):
+    if statuses.of_batch(batch) is not Result.VERIFIED or statuses.why_left_out(batch, index):
         return False
-    erased = chain.erasures_of(batch)
-    if None in erased or index in erased:
-        return False
-    return is_published_file(snapshot, objects, opened.records[index].file_hash)
+    return statuses.of_image(batch, index, opened.records[index].pixel_hash) is Result.VERIFIED
+
+
+def covers(
+    snapshot: ChainSnapshot,
+    objects: ImageFileStore | None,
+    statuses: ImageStatuses,
+    candidates: Iterable[tuple[bytes, int]],
+) -> Iterator[dict[str, Any]]:
+    """Yield the candidates, given by batch and position, that may stand for their set and have a picture."""
+    for batch, index in candidates:
+        if is_public_image(snapshot, statuses, batch, index) and (opened := statuses.open(batch)):
+            face = face_view(opened, index, objects)
+            if face["held"]:
+                yield face | {"is_shared": statuses.is_shared(opened.records[index].pixel_hash)}
 
 
 def is_published_file(snapshot: ChainSnapshot, objects: ImageFileStore | None, digest: bytes) -> bool:
@@ -156,6 +168,8 @@ def is_published_file(snapshot: ChainSnapshot, objects: ImageFileStore | None, d
     return is_published and not (objects is not None and objects.hides(digest))
 
 
-def is_held(objects: ImageFileStore | None, digest: bytes) -> bool:
-    """Return whether this node can show the image with this file hash: from its own file, a peer's, or a seed."""
-    return objects is not None and objects.can_show(digest)
+def source_of(objects: ImageFileStore | None, digest: bytes) -> Source:
+    """Return where this node gets the picture of the image with this file hash."""
+    if objects is None or not objects.can_show(digest):
+        return Source.NONE
+    return Source.NODE if objects.holds(digest) or objects.is_regenerated(digest) else Source.PEER

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -88,33 +88,43 @@ def _build(
     if parts.is_whole and parts.images <= IMAGES_MAX:
         indices = [record.generator_index for records in parts.records(snapshot) for record in records]
         rows = [labels.rows.get(stem) for stem in image_stems(indices)]
-    return LabelIndex(columns=tuple(_column(labels, at, types, rows) for at in range(len(labels.columns))))
+    columns = (
+        index_column(
+            name,
+            place,
+            [row[place] for row in labels.rows.values()],
+            None if rows is None or place >= COLUMNS_SHOWN_MAX else [row and row[place] for row in rows],
+            types.get(name),
+        )
+        for place, name in enumerate(labels.columns)
+    )
+    return LabelIndex(columns=tuple(columns))
 
 
-def _column(
-    labels: PublishedLabels,
+def index_column(
+    name: str,
     place: int,
-    types: Mapping[str, str | None],
-    rows: Sequence[Sequence[object] | None] | None,
+    values: Iterable[object],
+    of_images: Sequence[object] | None,
+    kind: str | None = None,
 ) -> LabelColumn:
-    """Index one column. `rows` has the row of each image, or is None if the rows cannot be matched with the images."""
+    """Index the column at `place`. `of_images` has each image's value, or is None if rows and images do not match."""
     import numpy as np
 
-    name = labels.columns[place]
-    counts = Counter(_text(row[place]) for row in labels.rows.values() if row[place] is not None)
+    counts = Counter(_text(value) for value in values if value is not None)
     is_listed = (
         place < COLUMNS_SHOWN_MAX and len(counts) <= VALUES_SHOWN_MAX and name not in {PERSON, PERSON_ID}
     )
-    if rows is None or not is_listed:
-        return LabelColumn(name=name, kind=types.get(name), different=len(counts))
+    if of_images is None or not is_listed:
+        return LabelColumn(name=name, kind=kind, different=len(counts))
     code_of = {text: code for code, (text, _) in enumerate(counts.most_common())}
-    codes = (NO_VALUE if row is None or row[place] is None else code_of[_text(row[place])] for row in rows)
+    codes = (NO_VALUE if value is None else code_of[_text(value)] for value in of_images)
     return LabelColumn(
         name=name,
-        kind=types.get(name),
+        kind=kind,
         different=len(counts),
         values=tuple(map(shortened, code_of)),
-        codes=np.fromiter(codes, np.uint8, len(rows)),
+        codes=np.fromiter(codes, np.uint8, len(of_images)),
     )
 
 

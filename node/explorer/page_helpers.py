@@ -13,6 +13,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Handler
 
 from facechain.consensus.audit.not_found_reliability import why_cut_off
+from facechain.consensus.base.display import size_text
 from facechain.node.api.auth.proxied_requests import is_proxied
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.parameters import receiving_body
@@ -39,6 +40,7 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
     key_names = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
     names = {key.hex(): name for key, name in key_names.items()}
     values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
+    values["needs_token"] = context.config.read_token
     values["cut_off"] = why_cut_off(values["status"])
     partial_answers = context.reader.catalogue.partial_answers
     values["is_indexing"] = partial_answers > _partial_answers_before.get(partial_answers)
@@ -106,7 +108,7 @@ async def uploaded_files(request: web.Request) -> dict[str, bytes]:
             form = await request.post()
     except web.HTTPRequestEntityTooLarge:
         raise ApiProblem(
-            413, "oversized", f"the upload is larger than the limit of {MAX_HTTP_BODY_BYTES} bytes"
+            413, "oversized", f"the upload is larger than the limit of {size_text(MAX_HTTP_BODY_BYTES)}"
         ) from None
     except ValueError as error:
         raise bad_request("form", expected="multipart/form-data", got=str(error)) from error

@@ -13,14 +13,14 @@ from aiohttp import web
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache
-from facechain.node.api.base.error_responses import not_found
+from facechain.node.api.base.error_responses import ApiProblem, not_found
 from facechain.node.api.base.http_caching import IMMUTABLE
 from facechain.node.api.base.image_not_found_response import judge_missing, search_of
 from facechain.node.api.base.limits import FACES_PER_PAGE
-from facechain.node.api.base.parameters import path_hash, query_uint, read_uint
+from facechain.node.api.base.parameters import optional_uint, path_hash, query_uint, read_hash, read_uint
 from facechain.node.api.handlers.data_set_handlers import search_words
 from facechain.node.api.handlers.read_handlers import read_block_name
-from facechain.node.api.handlers.server_config_and_context import CONTEXT, context_of
+from facechain.node.api.handlers.server_config_and_context import CONTEXT, ApiContext, context_of
 from facechain.node.api.views.accounts import account_view, proposals_view, roles_view
 from facechain.node.api.views.blocks import block_view, find_block
 from facechain.node.api.views.data_sets import featured_view
@@ -38,14 +38,15 @@ from .block_strip import BlockStrip
 from .check_upload_page import audit_form, audit_image
 from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
-from .image_grid import face_page, is_held
-from .image_in_set import image_in_set
+from .image_grid import Source, face_page, source_of
+from .image_in_set import image_in_set, opened_claim
 from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, network_page, node_url, peer_address, root_of, show_page
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
 from .search import FOUND_MAX, find, find_authors, find_models, find_titles, is_short_hash
 from .set_indexes import INDEXES, PageIndexes, SetIndexes
+from .set_parts import SetParts
 from .statement_page import LABELS, PAGE_MAX, statement
 from .thumbnails import add_thumbnails
 from .withdrawal_date import withdrawal_view
@@ -134,7 +135,7 @@ async def block(request: web.Request) -> web.Response:
             statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
         )
         for face in faces.faces:
-            face["held"] = face["held"] and face["public"] and not face["against"]
+            face["held"] = face["held"] if face["public"] and not face["against"] else Source.NONE
         view, checkpoint = block_view(snapshot, at), snapshot.state.checkpoint()
         view["is_final"] = view["active"] and checkpoint is not None and view["height"] <= checkpoint[0]
         return view, faces
@@ -145,32 +146,38 @@ async def block(request: web.Request) -> web.Response:
 
 async def image(request: web.Request) -> web.Response:
     """Show one registered image with its provenance (figure 11 of the PPSA-GAN paper)."""
-    digest = path_hash(request, "hash")
-    context = context_of(request)
-    asked = search_of(context.node)
+    digest, context = path_hash(request, "hash"), context_of(request)
+    opened_from = read_hash(request.query["batch"], "batch") if "batch" in request.query else None
+    record, asked, objects = optional_uint(request, "record"), search_of(context.node), context.objects
 
-    def compute(snapshot: ChainSnapshot, indexes: PageIndexes) -> tuple[Any, Any, Any, bool]:
+    def compute(snapshot: ChainSnapshot, indexes: PageIndexes) -> tuple[Any, Any, Any, Source]:
         view = image_view(snapshot, digest, asked)
         first = _deciding_claim(view)
         if first is None:
-            return view, None, {"steps": []}, False
-        view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
-        batch, index = bytes.fromhex(first["batch"]), first["record_index"]
-        provenance, stored = provenance_view(snapshot, batch), snapshot.chain.statement(batch)
-        view["set"] = image_in_set(snapshot, context.objects, batch, index, indexes)
-        view["withdrawal"] = withdrawal_view(snapshot, batch, index)
-        view["is_provable"] = stored is not None and request.app[LABELS].of(snapshot, stored[1]).is_provable
-        objects, file_hash = context.objects, bytes.fromhex(first["file_hash"])
+            return view, None, {"steps": []}, Source.NONE
+        opened = opened_claim(snapshot, view["claims"], first, opened_from, record)
+        # Anybody can register the same pixels again, and must not become the image's author through a link.
+        if all(opened[field] == first[field] for field in ("author", "reasons", "attestations")):
+            first = opened
+        batch, file_hash = bytes.fromhex(first["batch"]), bytes.fromhex(first["file_hash"])
+        view["file_state"] = snapshot.files.state(snapshot.chain, file_hash)
+        view["set"] = image_in_set(snapshot, objects, opened, indexes)
+        view["registered_with"] = SetParts.read(snapshot, batch)
+        view["withdrawal"] = withdrawal_view(snapshot, batch, first["record_index"])
+        view["is_provable"] = request.app[LABELS].of_part(snapshot, batch).is_provable
         view["is_regenerated"] = objects is not None and objects.is_regenerated(file_hash)
-        return view, first, provenance, is_held(objects, file_hash)
+        source = Source.NONE if view["set"]["left_out"] else source_of(objects, file_hash)
+        return view, first, provenance_view(snapshot, batch), source
 
     (view, first, provenance, held), is_preparing = await request.app[INDEXES].prepare(
         lambda indexes: context.reader.view(lambda snapshot: compute(snapshot, indexes))
     )
     if first is not None:
+        if held is Source.PEER:
+            held = await _ask_peers(context, bytes.fromhex(first["file_hash"]))
         view["shows_file"] = held and not view["is_regenerated"]
         view["regenerated"] = None
-        if view["is_provable"] and view["result"] == Result.VERIFIED.value:
+        if view["is_provable"] and view["result"] == Result.VERIFIED.value and not view["set"]["left_out"]:
             view["regenerated"] = await check_shown_portrait(request, first, shows_file=view["shows_file"])
     return await show_page(
         request,
@@ -182,6 +189,14 @@ async def image(request: web.Request) -> web.Response:
         is_preparing=is_preparing,
         node_url=node_url(request),
     )
+
+
+async def _ask_peers(context: ApiContext, file_hash: bytes) -> Source:
+    """Find out whether a peer really has a file, so that its page offers no download that fails."""
+    try:
+        return Source.PEER if await context.image_file(file_hash, encrypted=False) else Source.NONE
+    except ApiProblem:  # the peers are busy or slow
+        return Source.NONE
 
 
 def _deciding_claim(image: Any) -> Any | None:

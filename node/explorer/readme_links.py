@@ -24,10 +24,12 @@ class LinkedFiles:
 
     files: Mapping[str, ListedFile]
     folders: frozenset[str]
+    image_folders: frozenset[str] = frozenset()
+    """The folders that have registered images, and so can be filtered by."""
 
     @property
     def memory_bytes(self) -> int:
-        return sum(_FILE_BYTES + 4 * len(path) for path in (*self.files, *self.folders))
+        return sum(_FILE_BYTES + 4 * len(path) for path in (*self.files, *self.folders, *self.image_folders))
 
 
 def linked_files(
@@ -42,18 +44,18 @@ def linked_files(
 
 
 def _search(folder: ServedFolder, paths: frozenset[str], _snapshot: ChainSnapshot) -> LinkedFiles | None:
-    files, folders, previous = {}, set(), ""
+    files, folders, previous = {}, {False: set[str](), True: set[str]()}, {False: "", True: ""}
     try:
         for file in folder.stored_list.files():
             if file.path in paths:
                 files[file.path] = file
             parent = file.path.rpartition("/")[0]
-            # The list is sorted, so the parents that the previous file has too were looked at already.
-            while parent and not previous.startswith(f"{parent}/"):
+            # The list is sorted, so the parents that the previous file of this kind has too were looked at already.
+            while parent and not previous[file.is_image].startswith(f"{parent}/"):
                 if parent in paths:
-                    folders.add(parent)
+                    folders[file.is_image].add(parent)
                 parent = parent.rpartition("/")[0]
-            previous = file.path
+            previous[file.is_image] = file.path
     except (FileRejected, OSError):
         return None
-    return LinkedFiles(files=files, folders=frozenset(folders))
+    return LinkedFiles(files=files, folders=frozenset(folders[False]), image_folders=frozenset(folders[True]))

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.views.batch_summary import SummaryReader
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.left_out_images import LeftOut
 from facechain.node.proofs.revocation_status import RevocationReader
 
 
@@ -21,6 +23,17 @@ class ImageStatuses:
         self._standings = RevocationReader(snapshot.chain, snapshot.state)
         self._batches: dict[bytes, Result] = {}
         self._opened: dict[bytes, CachedBatch | None] = {}
+        self.summaries = SummaryReader(snapshot, None)
+
+    def why_left_out(self, batch: bytes, index: int) -> LeftOut | None:
+        """Return why pages and downloads leave out the image at position `index` in a batch, if they do."""
+        if self._snapshot.chain.place_of(batch) is None:
+            return None
+        return self.summaries.of((batch,)).parts[0].why_left_out(index)
+
+    def is_shared(self, pixel_hash: bytes) -> bool:
+        """Return whether an image has several registrations."""
+        return len(self._snapshot.chain.claims_of_pixels(pixel_hash, limit=2)) > 1
 
     def of_batch(self, batch: bytes) -> Result:
         """Return a batch's revocation status, such as verified, withdrawn or disputed."""
@@ -53,7 +66,7 @@ class ImageStatuses:
         opened = self.open(batch)
         chain = self._snapshot.chain
         is_named = opened is None or index in opened.named
-        if is_named or len(chain.claims_of_pixels(pixel_hash, limit=2)) > 1:
+        if is_named or self.is_shared(pixel_hash):
             place = chain.place_of(batch)
             if place is not None:
                 return self._standings.in_list(RecordPlace(place.height, place.index, index), pixel_hash)

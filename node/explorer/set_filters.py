@@ -26,6 +26,7 @@ from facechain.node.image_store.due.label_status import is_any_withdrawn
 from facechain.node.proofs.left_out_images import LeftOut
 
 from .folder_index import FolderIndex, folder_index
+from .folder_tables import table_index
 from .label_summaries import COLUMNS_SHOWN_MAX, NO_VALUE, LabelColumn, label_index, shortened
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts
@@ -58,17 +59,14 @@ class AuthorsFilters:
     folders: FolderIndex
     columns: tuple[LabelColumn, ...] | None
     """None if the batch has published labels that this node does not serve."""
+    has_own_table: bool = False
+    """Whether the columns are those of a published folder's tables."""
 
     @cached_property
     def _is_shown(self) -> NDArray[np.bool_]:
         """For each image, whether its path and its labels may be shown."""
-        is_shown = np.ones(self.parts.images, bool)
-        for part, start in zip(self.summary.parts, self.parts.starts, strict=False):
-            of_part = is_shown[start : start + part.header.record_count]
-            of_part[:] = part.images.result is Result.VERIFIED
-            for positions in part.images.left_out.values():
-                of_part[np.asarray(positions, np.intp)] = False
-        return is_shown
+        is_verified = [part.images.result is Result.VERIFIED for part in self.summary.parts]
+        return self.summary.availability() & np.repeat(is_verified, np.diff(self.parts.starts))
 
     @cached_property
     def _by_parameter(self) -> dict[str, LabelColumn]:
@@ -106,6 +104,7 @@ class AuthorsFilters:
             "label_filters": labels,
             "has_too_many_labels": bool(labels) and self.parts.images > IMAGES_MAX,
             "published": self.columns,
+            "has_own_table": self.has_own_table,
             "withholds_labels": not self._is_shown.all(),
         }
 
@@ -152,11 +151,14 @@ def authors_filters(
     """Return the filters of a published batch. A filter whose index is not ready is left out."""
     folder = served_folder(snapshot, objects, parts.ids)
     folders = None if folder is None else folder_index(snapshot, parts, folder, indexes)
+    columns = _published_columns(snapshot, objects, parts, summary, indexes)
+    own = table_index(snapshot, parts, folder, indexes).columns if folder and columns == () else ()
     return AuthorsFilters(
         parts=parts,
         summary=summary,
         folders=folders or FolderIndex(),
-        columns=_published_columns(snapshot, objects, parts, summary, indexes),
+        columns=own or columns,
+        has_own_table=bool(own),
     )
 
 

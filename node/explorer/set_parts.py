@@ -14,7 +14,6 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import batch_not_found
 from facechain.node.api.views.batch_parts import batch_title, link_id, linked_parts
 from facechain.node.index.chain_index import Place
-from facechain.node.store.schema import Table
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +43,7 @@ class SetParts:
             for part in linked
             if (place := chain.place_of(part)) is not None
             and (header := chain.header_at(place)[1].batch) is not None
-            and not _is_pruned(snapshot, place)
+            and not chain.is_pruned(place.height)
         }
         ids = linked if len(kept) == len(linked) else (batch,)
         if ids[0] not in kept:
@@ -87,8 +86,3 @@ class SetParts:
     def file_hashes(self, snapshot: ChainSnapshot) -> Iterator[bytes]:
         for records in self.records(snapshot):
             yield from records.file_hashes()
-
-
-def _is_pruned(snapshot: ChainSnapshot, place: Place) -> bool:
-    """Return whether a part's block was pruned, without reading its records."""
-    return snapshot.chain.reader.get(Table.PRUNED, snapshot.header_at(place.height).hash) is not None

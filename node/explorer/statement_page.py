@@ -102,8 +102,8 @@ async def _card(request: web.Request, data: dict[str, Any], indexes: PageIndexes
 
 def _shown_statement(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> dict[str, Any]:
     """Return the API's view of a statement without its hidden text, and whether any text is hidden."""
-    view, stored = statement_view(snapshot, statement_id, pooled), snapshot.chain.statement(statement_id)
-    found = pooled.statement if stored is None else stored[1]
+    view, place = statement_view(snapshot, statement_id, pooled), snapshot.chain.place_of(statement_id)
+    found = pooled.statement if place is None else snapshot.chain.brief_statement_at(place)
     if found is None or found.kind is Kind.IMAGE_BATCH:
         return {"statement": view, "is_hidden": snapshot.text.hides(statement_id)}
     signed = found.decode_payload()

@@ -26,6 +26,8 @@ from facechain.node.base.sized_cache import SizedCache
 from facechain.node.base.token_bucket import TokenBucket
 from facechain.node.image_store.due.regenerated_portraits import Portrait, RegeneratedPortraits
 
+from .rendering import static_files
+
 SIDE_PIXELS: Final = 256
 """Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""
 
@@ -176,6 +178,9 @@ async def thumbnail(request: web.Request) -> web.Response:
     """Handle `GET /thumbnail/{hash}`: return the thumbnail of an image by its file hash."""
     digest = path_hash(request, "hash")
     made = await _find_thumbnail(request, digest)
+    if made is None and request.query.get("or") == "placeholder":  # a browser would show a broken picture
+        media_type, data = static_files()["absent.svg"]
+        return web.Response(body=data, content_type=media_type, headers={"Cache-Control": "no-store"})
     if made is None:
         raise not_found("object-not-available", "this node does not show that image", got=digest.hex())
     headers = {"Cache-Control": CACHE}

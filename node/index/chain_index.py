@@ -382,6 +382,15 @@ class ChainReader:
             return short
         return pick_statement(self.statements_at(place.height), place)
 
+    def is_pruned(self, height: int) -> bool:
+        """Return whether the active block at `height` was pruned, without reading its body."""
+        return self.reader.get(Table.PRUNED, self.block_hash(height) or b"") is not None
+
+    def brief_statement_at(self, place: Place) -> Statement | None:
+        """Like `statement_at`, but a batch may lack its payload, which saves reading a large block."""
+        short = None if self.is_pruned(place.height) else self._without_records(place)
+        return short or self.statement_at(place)
+
     def _without_records(self, place: Place) -> Statement | None:
         """Return the statement at a position in a large block that was read lately. A batch lacks its payload."""
         key = "without records", self.block_hash(place.height), place.index

@@ -174,7 +174,7 @@ class RevocationReader:
         return self._stages(batch_references(header), header.model if measurements else ABSENT)
 
     def _read_batch(self, place: Place) -> _BatchFacts | None:
-        statement = self._chain.statement_at(place)
+        statement = self._chain.brief_statement_at(place)
         if statement is None or statement.header.batch is None:
             return None
         facts = self._facts(statement.id, self._stages_of_batch(statement))
@@ -245,8 +245,8 @@ class RevocationReader:
                 yield from (item for _, item in self._mentions.retractions(stage))
 
     def _statement(self, statement: bytes) -> Statement | None:
-        """Return a statement that is known to be on the chain, or None if its payload was pruned."""
+        """Return a statement that is known to be on the chain, or None if it was pruned. A batch may lack its payload."""
         place = self._chain.place_of(statement)
         if place is None:
             raise RowDamaged(f"index entry of statement {statement.hex()}")
-        return self._chain.statement_at(place)
+        return self._chain.brief_statement_at(place)

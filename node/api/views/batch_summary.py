@@ -10,6 +10,7 @@ of a small batch, and a sample from each part of a large batch.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -17,7 +18,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from math import ceil
 from statistics import fmean
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
@@ -32,6 +33,10 @@ from facechain.node.proofs.file_serving_status import CLAIMS_MAX
 from facechain.node.proofs.left_out_images import FILES_SAMPLED, LeftOut, PartImages, spread
 
 from .served_folder import served_folder
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
 
 BYTES_READ_MAX: Final = 1 << 20
 """Most bytes of one batch that are read to measure its files.
@@ -57,6 +62,22 @@ class PartSummary:
         """Return the positions of the images that are left out."""
         return set[int]().union(*self.images.left_out.values())
 
+    def why_left_out(self, index: int) -> LeftOut | None:
+        """Return why the image at this position is left out, or None if it is available."""
+        for reason, positions in self.images.left_out.items():
+            if (at := bisect_left(positions, index)) < len(positions) and positions[at] == index:
+                return reason
+        return None
+
+    def availability(self) -> NDArray[np.bool_]:
+        """Return whether each image is available. One whose file this node merely lacks is."""
+        import numpy as np  # noqa: PLC0415 - slow to load
+
+        is_available = np.ones(self.header.record_count, bool)
+        for positions in self.images.left_out.values():
+            is_available[np.asarray(positions, np.intp)] = False
+        return is_available
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchSummary:
@@ -71,6 +92,12 @@ class BatchSummary:
     def available(self) -> int:
         """How many images the zip has."""
         return self.registered - sum(self.left_out.values())
+
+    def availability(self) -> NDArray[np.bool_]:
+        """Return whether each image is available. Every count, filter, cluster and cover of a page uses this."""
+        import numpy as np  # noqa: PLC0415 - slow to load
+
+        return np.concatenate([part.availability() for part in self.parts])
 
     @property
     def removed(self) -> int:

@@ -20,6 +20,7 @@ from facechain.consensus.statement import BatchHeader
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import batch_not_found
 from facechain.node.image_store.due.label_status import is_any_withdrawn
+from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.chain_index import Place
 from facechain.node.proofs.key_successors import with_successors
 
@@ -126,3 +127,11 @@ def versions_view(
         "earlier": reader.shown(reader.earlier(own)),
         "later": reader.shown(later),
     }
+
+
+def known_versions(snapshot: ChainSnapshot, batch: bytes, summaries: SummaryReader) -> JsonObject:
+    """Return `versions_view` for a page. While the chain is being indexed, it names no other version."""
+    try:
+        return versions_view(snapshot, batch, summaries)
+    except IndexIncomplete:
+        return {"version": 1, "replaced": False, "earlier": [], "later": []}

@@ -169,7 +169,7 @@ class DataSetReader:
             "left_out": dict(summary.left_out),
             "version": version_number(details) if version_key(details) else None,
             "replaced_by": self._replaced_by(first),
-            "pruned": any(chain.reader.get(Table.PRUNED, chain.block_hash(at) or b"") for at in heights),
+            "pruned": any(map(chain.is_pruned, heights)),
             "height": max(heights),
             "time_ms": self._snapshot.header_at(max(heights)).header.time_ms,
         }

@@ -34,6 +34,7 @@ from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2
 """Number of confirmations from which the API reports a statement as `confirmed` rather than `sealed` (mined)."""
+_BATCH_FIELDS_BYTES: Final = 4_096
 
 
 class ReceiptLevel(StrEnum):
@@ -106,7 +107,7 @@ def statement_view(snapshot: ChainSnapshot, statement_id: bytes, pooled: Mempool
         ApiProblem: 404 `statement-not-found`.
     """
     place = snapshot.chain.place_of(statement_id)
-    statement = pooled.statement if place is None else snapshot.chain.statement_at(place)
+    statement = pooled.statement if place is None else snapshot.chain.brief_statement_at(place)
     confirmations = 0 if place is None else snapshot.confirmations(place.height)
     drop = pooled.drop if place is None and pooled.statement is None else None
     if place is None and statement is None and drop is None:
@@ -126,8 +127,20 @@ def statement_view(snapshot: ChainSnapshot, statement_id: bytes, pooled: Mempool
         "refused": None
         if drop is None
         else {"code": drop.code, "message": drop.message, "height": drop.height},
-        **(_dropped_fields(drop) if statement is None else statement_fields(statement, snapshot.height)),
+        **(_dropped_fields(drop) if statement is None else _fields_at(snapshot, statement, place)),
     }
+
+
+def _fields_at(snapshot: ChainSnapshot, statement: Statement, place: Place | None) -> JsonObject:
+    """Return `statement_fields`. Those of a mined batch never change, and are cached because they need its records."""
+    if place is None or statement.header.batch is None:
+        return statement_fields(statement, snapshot.height)
+    chain = snapshot.chain
+    return chain.cached(
+        ("batch fields", chain.block_hash(place.height), place.index),
+        lambda: statement_fields(chain.statement_at(place) or statement),
+        lambda _: _BATCH_FIELDS_BYTES,
+    )
 
 
 def statement_bytes(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> bytes:

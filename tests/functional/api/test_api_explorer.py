@@ -83,7 +83,7 @@ async def test_block_page_shows_held_faces_and_says_which_are_not(tmp_path: Path
         write_objects(tmp_path, told.pictures[:3])
         page = await served.page("/block/1")
         assert page.count('<img class="face') == 3
-        assert page.count("image not shown by this node") == 2
+        assert page.count("image not on this node") == 2
         for item in told.pictures:
             assert f'href="../image/{item.pixel_hash.hex()}"' in page
         preview, grid = (await served.page(f"/statement/{told.batch.id.hex()}")).split('id="images"')

@@ -35,7 +35,8 @@ def shown(page: str) -> list[int]:
 
 
 def commands(page: str) -> list[list[str]]:
-    found = re.findall(r'<p class="command">(.*?)</p>', page)
+    """Return a page's commands, apart from the check that every image's page has."""
+    found = [line for line in re.findall(r'<p class="command">(.*?)</p>', page) if " IMAGE " not in line]
     return [shlex.split(html.unescape(re.sub("<.*?>", "", line))) for line in found]
 
 
@@ -138,7 +139,8 @@ async def test_withdrawn_part_is_labelled_and_not_offered() -> None:
         await served.node.put(SUBMITTER, Retract(target=second.id, record=None, reason="a mistake"))
         await served.node.seal()
         page = await served.page(f"/statement/{first.id.hex()}?person=107")
-        assert (len(shown(page)), page.count('class="against"')) == (4, 2)
+        assert len(shown(page)) == 2
+        assert 'class="against"' in await served.page(f"/statement/{first.id.hex()}")
         assert commands(await served.page(f"/statement/{second.id.hex()}")) == []
 
 

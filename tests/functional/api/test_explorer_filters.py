@@ -18,11 +18,13 @@ from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.published_labels import PublishedLabels
+from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.limits import READER_THREADS
 from facechain.node.explorer import authors_folder, folder_index, set_indexes
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
-from support.api import TOKEN, bearer, serve, write_objects
+from facechain.node.index import chain_index
+from support.api import TOKEN, bearer, register, serve, write_objects
 from support.chain import ADMIN, SUBMITTER, make_batch, make_stage
 from support.folder_trees import list_of
 from support.pictures import make_picture
@@ -205,8 +207,10 @@ async def test_readme_links_to_the_files_that_the_node_serves(tmp_path):
         page = await pets.page()
         (table,) = re.findall(r'href="\.\.([^"]+)" download="labels a.csv" rel="nofollow">table<', page)
         assert await pets.served.page(table) == "a,b"
-        assert f'<a href="../image/{PICTURES[5].file_hash.hex()}">zoe</a>' in page
-        assert '<a href="#files">cats</a> <a>gone</a>' in page
+        assert (
+            f'<a href="../image/{PICTURES[5].file_hash.hex()}?batch={pets.parts[0].id.hex()}">zoe</a>' in page
+        )
+        assert '<a href="?folder=cats#images">cats</a> <a>gone</a>' in page
         hide(pets.hidden, RecordedFile.of(b"a,b").digest)
         assert "<a>table</a>" in await pets.page()
 
@@ -238,10 +242,10 @@ async def test_first_visitors_of_a_large_set_do_not_hold_up_others(tmp_path, mon
     arrived, may_finish, groups_of = asyncio.Semaphore(0), threading.Event(), authors_folder.groups_of
     loop = asyncio.get_running_loop()
 
-    def held_back(file_list):
+    def held_back(*arguments):
         loop.call_soon_threadsafe(arrived.release)
         assert may_finish.wait(60)
-        return groups_of(file_list)
+        return groups_of(*arguments)
 
     monkeypatch.setattr(authors_folder, "groups_of", held_back)
     monkeypatch.setattr(set_indexes, limit, 0)
@@ -287,3 +291,63 @@ async def test_withdrawal_has_its_date_and_block(tmp_path):
         assert re.findall(dated, await pets.image_page(3)) == ["2"]
         assert re.findall(dated, await pets.image_page(0)) == ["3"]
         assert re.findall(dated, await pets.page()) == ["4"]
+
+
+@pytest.mark.parametrize("removal", ["withdrawn", "erased", "hidden"])
+async def test_removed_image_is_labelled_but_in_no_count_cluster_or_cover(tmp_path, removal):
+    async with published_set(tmp_path) as pets:
+        await pets.page()
+        if removal == "hidden":
+            hide(pets.hidden, PICTURES[0].file_hash)
+        else:
+            part = pets.parts[0].id
+            withdrawal, erasure = Retract(target=part, record=0, reason=""), Erasure(batch=part, record=0)
+            await pets.put(withdrawal if removal == "withdrawn" else erasure.payload())
+        page, gallery = await pets.page(), f"/gallery/{pets.parts[0].id.hex()}"
+        assert 'Images <span class="soft">5<' in page
+        assert 'Files <span class="soft">7<' in page
+        assert f">{removal}</span>" in page.partition('id="images"')[2]
+        assert await pets.matches() == [0, 1, 2, 3, 4, 5]
+        assert await pets.matches(cluster=7) == [1, 3]
+        assert dict(cluster_sizes(page)) == {7: 2, 3: 2, 9: 1}
+        assert dict(cluster_sizes(await pets.served.page(gallery))) == {7: 2, 3: 2, 9: 1}
+        assert "2 of 3 images" in await pets.served.page("/gallery")
+        for path in ("/", "/datasets", "/gallery", gallery, f"{gallery}?cluster=7"):
+            assert PICTURES[0].pixel_hash.hex() not in await pets.served.page(path), path
+        image = await pets.image_page(0)
+        assert removal in re.search("<h1>.*</h1>", image, re.DOTALL)[0]
+        assert "Download image" not in image
+
+
+async def test_image_of_one_part_shows_the_size_of_the_whole_set(tmp_path):
+    async with published_set(tmp_path) as pets:
+        page = await pets.image_page(4)
+        assert "</a>, 6 images" in page
+        assert "5 others" in page
+
+
+async def test_file_that_no_peer_has_gives_no_broken_picture_or_download(tmp_path, monkeypatch):
+    async with serve(objects=tmp_path) as served:
+        missing = (await register(served.node)).pictures[0]
+        monkeypatch.setattr(
+            ImageFileStore, "can_show", lambda *_: True
+        )  # as when it expects the file at a peer
+        address = re.search(r'src="\.\.(/thumbnail/[^"]+)"', await served.page("/block/1"))[1]
+        assert b"not on this node" in await served.get_bytes(address)
+        page = await served.page(f"/image/{missing.pixel_hash.hex()}")
+        assert "is not on this node" in page
+        assert "Download image" not in page
+
+
+async def test_warm_page_of_a_set_does_not_read_the_block_of_its_records(tmp_path, monkeypatch):
+    monkeypatch.setattr(chain_index, "LARGE_BODY_BYTES", 0)
+    monkeypatch.setattr(chain_index, "MANY_STATEMENTS", 1_000)
+    async with published_set(tmp_path) as pets:
+        await pets.put(Retract(target=pets.parts[0].id, record=0, reason=""))
+        page, read, body = await pets.page(), [], chain_index.ChainReader.body
+        monkeypatch.setattr(
+            chain_index.ChainReader, "body", lambda *given: read.append(given) or body(*given)
+        )
+        assert await pets.page() == page
+        blocks = [block for _, block in read]
+        assert bytes.fromhex((await pets.served.get("/v1/blocks/1"))["hash"]) not in blocks

@@ -119,5 +119,5 @@ def test_an_operator_hides_a_picture_from_visitors_and_peers(tmp_path: Path, cap
             assert output(capsys, "node", "picture", "list", "--data-dir", str(data)) == hidden
             assert folders.held([picture.file_hash]) == ([] if hidden else [0])
             with urlopen(f"{node.url}/gallery") as page:
-                assert (b"not shown by this node" in page.read()) is bool(hidden)
+                assert (b"erased or hidden" in page.read()) is bool(hidden)
         assert run(["node", "picture", "hide", "ab" * 32, *options]) == 1

@@ -319,7 +319,7 @@ async def test_hidden_anonymised_photograph_is_not_called_synthetic():
         batch = await publish(served.node, SECRET, **dict([REPLACED_FACES_DETAIL]))
         await erase(served.node, *batch.parts)
         page = await served.page(f"/image/{batch.pictures[0].pixel_hash.hex()}")
-        assert ('good">photograph with replaced faces' in page, SECRET in page) == (True, False)
+        assert ('">photograph with replaced faces</span>' in page, SECRET in page) == (True, False)
 
 
 async def test_text_stays_hidden_after_a_reorganisation_and_after_pruning():

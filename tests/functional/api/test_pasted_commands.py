@@ -1,0 +1,105 @@
+"""A stranger filters a published folder, and runs the commands and the Python sample that its pages print."""
+
+import html
+import re
+import shlex
+from hashlib import sha256
+from pathlib import Path
+from urllib.parse import urljoin
+from urllib.request import urlopen
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.node.image_store.storage.combined_store import ImageFolders
+from facechain.node.image_store.storage.operator_hidden import hide
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from support.api import TOKEN, bearer, register, serve
+from support.api_thread import ApiThread
+from support.chain import make_genesis
+from support.commands import output
+from support.folder_trees import download_zip, image, write_tree
+from support.submitting import PAST_MS, submit
+
+IMAGES = {
+    f"faces/{name}.png": image(at) for at, name in enumerate(("train/0", "train/1", "test/2", "more/3"))
+}
+TABLE = "file_name,mood\n" + "".join(f"{path},{'cross' if '3' in path else 'calm'}\n" for path in IMAGES)
+FILES = IMAGES | {"metadata.csv": TABLE.encode()}
+
+
+def get(url):
+    with urlopen(url) as response:
+        return response.read().decode()
+
+
+def printed(page, start):
+    """Return the text of the page's first code sample that begins with `start`."""
+    samples = re.findall(r"<code[^>]*>(.*?)</code>", page, re.DOTALL)
+    return next(
+        text for item in samples if (text := html.unescape(re.sub("<.*?>", "", item))).startswith(start)
+    )
+
+
+def publish(capsys, folder, files, *options):
+    return output(capsys, *submit(write_tree(folder, files), "--publish-folder", *options))["link"]
+
+
+@pytest.fixture
+def link(tmp_path, monkeypatch, data_dir, capsys):
+    monkeypatch.chdir(tmp_path)
+    objects, genesis = tmp_path / "objects", make_genesis(heartbeat_ms=0, time_ms=PAST_MS)
+    write_document(data_dir / "genesis.json", GenesisDocument.of(genesis))
+    folders = ImageFolders.at(objects, fetched_bytes=0, hidden=tmp_path / "hidden")
+    with ApiThread(genesis, objects=objects, images=folders) as node:
+        node.node.blocks_after_submit = 1
+        monkeypatch.setenv("FACECHAIN_API", node.url)
+        monkeypatch.setenv("FACECHAIN_API_TOKEN", node.token)
+        yield publish(capsys, "set", FILES)
+
+
+def test_folder_is_filtered_by_its_own_table_until_that_is_hidden(link, tmp_path):
+    assert "calm (3)" in get(link)
+    grid = get(f"{link}&label.mood=calm&folder=faces/train").partition('id="images"')[2]
+    assert re.findall(r'file-name" title="(.*?)"', grid) == ["faces/train/0.png", "faces/train/1.png"]
+    hide(tmp_path / "hidden", sha256(TABLE.encode()).digest())
+    assert "calm" not in get(link)
+
+
+def test_sample_and_check_work_after_removals(link, tmp_path, capsys, monkeypatch):
+    output(capsys, "erase", "set/faces/train/0.png", "--key", "sam", "--wait", "1")
+    hide(tmp_path / "hidden", sha256(IMAGES["faces/train/1.png"]).digest())
+    page, names = get(link), {}
+    write_tree("FOLDER", download_zip(re.search(r"statement/(\w+)", link)[1]))
+    exec(printed(page, "from facechain"), names)
+    assert sorted(labels["mood"] for labels in names["data"].labels) == ["calm", "cross"]
+    Path("IMAGE").write_bytes(IMAGES["faces/test/2.png"])
+    of_image = get(urljoin(link, f"../image/{sha256(IMAGES['faces/test/2.png']).hexdigest()}"))
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "stranger"))
+    for command in (printed(page, "facechain audit"), printed(of_image, "facechain audit")):
+        assert run(shlex.split(command)[1:]) == 0, command
+
+
+def test_image_opened_from_a_version_shows_that_version(link, capsys):
+    renamed = {path.replace("more/", "val/"): data for path, data in IMAGES.items()}
+    newer = publish(capsys, "newer", renamed, "--replaces", link)
+    for address, version, path in ((link, 1, "faces/more/3.png"), (newer, 2, "faces/val/3.png")):
+        tiles = get(address).partition('id="images"')[2].split("<li>")
+        tile = next(item for item in tiles if f'title="{path}"' in item)
+        page = get(urljoin(address, html.unescape(re.search('href="(.*?)"', tile)[1])))
+        assert f"<bdi>{path}</bdi>" in page
+        assert f"<dt>Version</dt><dd>{version}" in page
+    for listing in ("datasets", "gallery"):
+        assert "version 1, replaced" in get(urljoin(link, f"../{listing}"))
+
+
+async def test_node_with_a_token_says_where_it_goes_and_never_shows_it():
+    async with serve(read_token=True) as served:
+        url = f"{served.server.url}/statement/{(await register(served.node)).batch.id.hex()}"
+        async with served.session.get(url, headers={"Accept": "text/html"}) as refused:
+            assert refused.status == 401
+            assert "type the token as the password" in await refused.text()
+        async with served.session.get(url, headers=bearer(TOKEN)) as answer:
+            page = await answer.text()
+    assert "FACECHAIN_API_TOKEN" in page
+    assert TOKEN not in page
