@@ -627,6 +627,8 @@ class Node:
             best = self.hub.sync.chain_of(link.id)[1]
             if best is None or not (tree.is_active(best) or tree.is_ancestor(tree.tip, best)):
                 continue
+            if link.connection.is_silent:
+                continue
             is_far_behind = (
                 tree.tip.height - best.height > 1 and tree.tip.time_ms - best.time_ms > RECENT_BLOCK_MS
             )

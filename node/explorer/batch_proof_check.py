@@ -18,7 +18,6 @@ from facechain.consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
-from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.judgement import TrustAnchors, judgement_of
 from facechain.consensus.audit.revocation import Reason, reasons_of
@@ -31,10 +30,10 @@ from facechain.node.api.base.lanes import Lane, in_lane
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.batch_parts import batch_title
 from facechain.node.api.views.revocation_status import reasons_view
-from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs.revocation_status import RevocationReader
 
 from .audit_result import Upload
+from .revocation_status import current_reasons
 
 
 async def check_batch_proof(context: ApiContext, data: bytes, upload: Upload | None) -> dict[str, Any]:
@@ -157,17 +156,8 @@ def _reasons(
 
     A proof shows no later withdrawal, so they are read from this node's chain if that has the part.
     """
-    place = snapshot.chain.place_of(part.id)
-    if place is None:
+    image = None if member is None else (member.index, member.record.pixel_hash)
+    current = current_reasons(snapshot, revocations, part.id, image)
+    if current is None:
         return snapshot.text.judgement(judgement_of((part.claim,), part.claim)).reasons
-    own = (
-        None
-        if member is None
-        else revocations.of_record(RecordPlace(place.height, place.index, member.index))
-    )
-    if own is None:
-        own = revocations.of_batch(part.id, part.provenance.header, measurements=False)
-    deciding = None if member is None else revocations.of_pixels(member.record.pixel_hash)
-    if deciding is not None and status_in_batch(own, deciding.reasons) is not result_of(own):
-        return deciding.reasons
-    return own
+    return current

@@ -11,6 +11,8 @@ from typing import Any, Final
 
 from facechain.consensus.block import EMPTY_BODY, SealedHeader
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.blocks import block_summary
 
@@ -25,6 +27,16 @@ BLOCKS_KEPT: Final = 4_096
 
 Kinds = tuple[tuple[str, int], ...]
 _EMPTY_ROOT: Final = EMPTY_BODY.root()
+
+
+def erasure_in(statement: Statement) -> Erasure | None:
+    """Return the erasure that a statement asks for, if it is one. On the chain, its kind is `cancel`."""
+    return Erasure.read(statement.decode_payload()) if statement.kind is Kind.CANCEL else None
+
+
+def kind_label(statement: Statement) -> str:
+    """Return what pages call a statement's kind."""
+    return "erasure" if erasure_in(statement) else statement.kind.label
 
 
 class BlockList:
@@ -90,9 +102,11 @@ class BlockList:
         known = self._known.get(sealed.hash)
         if known is None:
             statements = snapshot.chain.statements_at(sealed.height)  # None stands for a pruned batch
-            counts = Counter(Kind.IMAGE_BATCH if item is None else item.kind for item in statements)
-            is_quiet = counts.keys() == {Kind.CHECKPOINT}
-            known = () if is_quiet else tuple((kind.label, count) for kind, count in counts.most_common())
+            counts = Counter(
+                Kind.IMAGE_BATCH.label if item is None else kind_label(item) for item in statements
+            )
+            is_quiet = counts.keys() == {Kind.CHECKPOINT.label}
+            known = () if is_quiet else tuple(counts.most_common())
             self._known[sealed.hash] = known
             _trim_cache(self._known)
         return known

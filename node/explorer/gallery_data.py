@@ -36,6 +36,7 @@ from facechain.node.proofs.related_statements import RelatedStatements
 
 from .image_grid import covers
 from .revocation_status import ImageStatuses
+from .role_history import role_periods
 from .withdrawal_date import withdrawal_view
 
 if TYPE_CHECKING:
@@ -234,7 +235,8 @@ def producers_view(
     roles: dict[bytes, list[dict[str, Any]]] = {}
     for role, key, entry in role_entries(snapshot):
         if role in MAKERS:
-            grant = {"role": role.label, "held": entry.holds_at(snapshot.height + 1)}
+            last = next(reversed(role_periods(snapshot, key)[role.label]), {"predecessor": None, "end": None})
+            grant = {"role": role.label, "held": entry.holds_at(snapshot.height + 1), **last}
             roles.setdefault(key, []).append(grant)
     batches, models = (catalogue.counted(snapshot, kind) for kind in (0, StageType.TRAINING))
     rows = [

@@ -14,6 +14,8 @@ from facechain.node.index.catalogue import Catalogue
 from facechain.node.store.record_runs.update_and_lookup import checked_live_runs
 from facechain.node.store.schema import Table
 
+from .block_list import kind_label
+
 BLOCKS_CHARTED: Final = 60
 WAITING_LISTED: Final = 5
 
@@ -48,7 +50,7 @@ def waiting_statements(node: NodePort) -> list[dict[str, Any]]:
     return [
         {
             "id": statement.id.hex(),
-            "kind": statement.kind.label,
+            "kind": kind_label(statement),
             "author": statement.author.hex(),
             "images": None if statement.header.batch is None else statement.header.batch.record_count,
         }

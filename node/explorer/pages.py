@@ -22,6 +22,7 @@ from facechain.node.api.handlers.data_set_handlers import search_words
 from facechain.node.api.handlers.read_handlers import read_block_name
 from facechain.node.api.handlers.server_config_and_context import CONTEXT, ApiContext, context_of
 from facechain.node.api.views.accounts import account_view, proposals_view, roles_view
+from facechain.node.api.views.batch_parts import batch_title
 from facechain.node.api.views.blocks import block_view, find_block
 from facechain.node.api.views.data_sets import featured_view
 from facechain.node.api.views.equivocations import counts_view, equivocations_view, key_view
@@ -33,7 +34,7 @@ from facechain.node.settings.genesis_file import params_to_json
 
 from . import detect_page, gallery_pages
 from .batch_labels import LabelCache
-from .block_list import BlockList
+from .block_list import BlockList, kind_label
 from .block_strip import BlockStrip
 from .check_upload_page import audit_form, audit_image
 from .gallery_data import Gallery
@@ -44,7 +45,8 @@ from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, network_page, node_url, peer_address, root_of, show_page
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
-from .search import FOUND_MAX, find, find_authors, find_models, find_titles, is_short_hash
+from .role_history import role_periods
+from .search import FOUND_MAX, find, hash_digits, is_full_hash, pasted_hash, wanted_height
 from .set_indexes import INDEXES, PageIndexes, SetIndexes
 from .set_parts import SetParts
 from .statement_page import LABELS, PAGE_MAX, statement
@@ -116,6 +118,7 @@ def _cache_key(request: web.Request) -> tuple[object, ...]:
         context.reader.hidden.ids(),
         context.reader.hidden_files.changed_ns(),
         len(node.pool),
+        len(node.peers()),
         0 if objects is None else objects.count,
         node.store_trouble(),
         counts_view(node.equivocations),
@@ -137,6 +140,9 @@ async def block(request: web.Request) -> web.Response:
         for face in faces.faces:
             face["held"] = face["held"] if face["public"] and not face["against"] else Source.NONE
         view, checkpoint = block_view(snapshot, at), snapshot.state.checkpoint()
+        for row, item in zip(view["statements"], statements, strict=True):
+            header = item.header.batch if view["active"] else None
+            row |= {"kind": kind_label(item), "title": header and batch_title(snapshot, header, (item.id,))}
         view["is_final"] = view["active"] and checkpoint is not None and view["height"] <= checkpoint[0]
         return view, faces
 
@@ -232,6 +238,7 @@ async def account(request: web.Request) -> web.Response:
         request,
         "account.html",
         account=view,
+        periods=await context.reader.view(lambda snapshot: role_periods(snapshot, key)),
         equivocations=key_view(context.node.equivocations, key),
         mined=mined,
         batches=batches,
@@ -246,9 +253,15 @@ async def network(request: web.Request) -> web.Response:
     leaves out the peers.
     """
     context = context_of(request)
-    stored, roles, proposals = await context.reader.view(
-        lambda snapshot: (stored_status(snapshot), roles_view(snapshot, None), proposals_view(snapshot))
-    )
+
+    def compute(snapshot: ChainSnapshot) -> tuple[Any, Any, Any, Any]:
+        roles = roles_view(snapshot, None)
+        periods = {
+            item["key"]: role_periods(snapshot, bytes.fromhex(item["key"])) for item in roles["entries"]
+        }
+        return stored_status(snapshot), roles, periods, proposals_view(snapshot)
+
+    stored, roles, periods, proposals = await context.reader.view(compute)
     return await show_page(
         request,
         "network.html",
@@ -259,6 +272,7 @@ async def network(request: web.Request) -> web.Response:
         checkpoint=stored["checkpoint"],
         peer_address=peer_address(request),
         roles=roles,
+        periods=periods,
         proposals=proposals["proposals"],
         has_more_proposals=proposals["truncated"],
         peers=[peer_view(peer) for peer in context.node.peers()] if request.path == "/network" else None,
@@ -269,22 +283,14 @@ async def network(request: web.Request) -> web.Response:
 
 async def search(request: web.Request) -> web.Response:
     """Search for a height, name or hash. Redirect to a single result, or list several."""
-    wanted = search_words(request)
+    wanted = pasted_hash(request.query.get("q", "")) or search_words(request).strip("\"'“”„‘’«» ")
     if not wanted:
         return await show_page(request, "search.html", wanted="", found=[])
     context = context_of(request)
     found = await find(context, wanted)
-    if all(
-        result.kind == "account" for result in found
-    ):  # no title or model name can divert a height or a hash
-        found += await context.reader.view(
-            lambda snapshot: (
-                find_models(snapshot, request.app[CATALOGUE], wanted)
-                + find_titles(snapshot, wanted)
-                + find_authors(snapshot, wanted)
-            )
-        )
-    if len(found) == 1:
+    # Anybody can give an image's hash as that of a model's weights, which must not hide that it is unregistered.
+    is_unregistered = is_full_hash(wanted) and all(result.kind == "model" for result in found)
+    if len(found) == 1 and not is_unregistered:
         return web.Response(status=303, headers={"Location": root_of(request) + found[0].page})
     asked = search_of(context.node)
     missing = await context.reader.view(lambda snapshot: judge_missing(snapshot, asked))
@@ -293,8 +299,9 @@ async def search(request: web.Request) -> web.Response:
         "search.html",
         wanted=wanted,
         found=found,
-        missing=missing,
-        is_short_hash=is_short_hash(wanted),
+        missing=missing if is_unregistered else None,
+        height=wanted_height(wanted),
+        is_short_hash=hash_digits(wanted) is not None and not is_full_hash(wanted),
         is_cut=len(found) >= FOUND_MAX,
     )
     if not found:

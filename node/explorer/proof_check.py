@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.audit.batch_evidence import MAGIC as BATCH_MAGIC
+from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import MAGIC, Evidence
@@ -18,6 +19,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.revocation_status import reasons_view
 
 from .audit_result import Upload
+from .revocation_status import current_reasons
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)
 WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
@@ -52,12 +54,20 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
     judgement = snapshot.text.judgement(judge([evidence], _subject(record, upload), own))
     claim = judgement.claims[0]
     failure = claim.verdict.failure
+    image = evidence.record.index, record.pixel_hash
+    current = (
+        current_reasons(snapshot, snapshot.revocations(), evidence.batch.statement.id, image)
+        if judgement.result is Result.VERIFIED
+        else None
+    )
+    has_changed = result_of(current or ()) is not Result.VERIFIED
     return {
+        "has_changed": has_changed,
         "verdict": judgement.result.value,
         "is_other_picture": failure is not None and failure.name in WRONG_IMAGE_CHECKS,
         "is_other_network": failure is not None and evidence.genesis != snapshot.genesis.encode(),
         "detail": "" if failure is None else f"{failure.name}: {failure.detail}",
-        "reasons": reasons_view(judgement.reasons),
+        "reasons": reasons_view(current if current and has_changed else judgement.reasons),
         "pixel_hash": record.pixel_hash.hex(),
         "file_hash": record.file_hash.hex(),
         "as_of_ms": claim.as_of_ms,

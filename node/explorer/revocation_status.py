@@ -6,7 +6,9 @@ the same status as its batch, so the batch is checked only once.
 
 from __future__ import annotations
 
+from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.revocation import Reason
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.batch_summary import SummaryReader
 from facechain.node.index.chain_index import RecordPlace
@@ -73,3 +75,22 @@ class ImageStatuses:
             outcome = self._standings.of_pixels(pixel_hash)
             return Result.VERIFIED if outcome is None else outcome.result
         return self.of_batch(batch)
+
+
+def current_reasons(
+    snapshot: ChainSnapshot, revocations: RevocationReader, batch: bytes, image: tuple[int, bytes] | None
+) -> tuple[Reason, ...] | None:
+    """Return what speaks against a batch now, or against its `image`, given by its position and its pixel hash.
+
+    An uploaded proof shows no later withdrawal, so it is compared with this. None means that the chain lacks the batch.
+    """
+    place = snapshot.chain.place_of(batch)
+    if place is None or (header := snapshot.chain.header_at(place)[1].batch) is None:
+        return None
+    own = None if image is None else revocations.of_record(RecordPlace(place.height, place.index, image[0]))
+    if own is None:
+        own = revocations.of_batch(batch, header, measurements=False)
+    deciding = None if image is None else revocations.of_pixels(image[1])
+    if deciding is not None and status_in_batch(own, deciding.reasons) is not result_of(own):
+        return deciding.reasons
+    return own

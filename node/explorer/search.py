@@ -5,12 +5,17 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 from typing import Final
 
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import ABSENT
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.accounts import role_entries
+from facechain.node.api.views.batch_parts import group_parts
 from facechain.node.api.views.data_sets import DataSetQuery, batch_ids, find_data_sets, pixel_hashes
 from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
 from facechain.node.index.catalogue import Catalogue
@@ -19,13 +24,18 @@ from facechain.node.index.stage_index import shown_label
 from facechain.node.proofs.key_names import names_of
 from facechain.node.store.schema import Table
 
+from .revocation_status import ImageStatuses
+
 FOUND_MAX: Final = 20
+WEIGHTS_SEARCHED_MAX: Final = 1_000
+"""The hashes of weights are not indexed, so only this many of the newest models are compared."""
 DIGITS: Final = 64
 DIGITS_MIN: Final = 6
 """Minimum number of hex digits that count as an abbreviated hash in a search."""
 
 _HEIGHT: Final = re.compile(r"#?\d{1,3}([ ,.'’\u00a0\u202f]?\d{3})*|#?\d{1,19}")
-_HASH: Final = re.compile(rf"(0x)?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?")
+_HASH: Final = re.compile(rf"(0x|sha-?256[:=])?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?")
+_PASTED_HASH: Final = re.compile(rf"(?<![0-9a-f])[0-9a-f]{{{DIGITS}}}(?![0-9a-f])")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +50,8 @@ class SearchResult:
     """A model's name and version, or a data set's title."""
     author: str = ""
     """The key that registered a model or data set. Anyone may use any name, so it tells those of one name apart."""
+    result: Result = Result.VERIFIED
+    """Whether a model or data set is withdrawn or disputed."""
 
     @property
     def page(self) -> str:
@@ -48,40 +60,90 @@ class SearchResult:
 
 
 async def find(context: ApiContext, text: str) -> list[SearchResult]:
-    """Return the blocks, statements, images and accounts that match the text in the explorer's search field.
-
-    The text is tried as a block height, then as the name of an account, and last as the beginning of a hash
-    or key, or of the id of a batch's group.
-    """
-    wanted = " ".join(text.split())
-    if _HEIGHT.fullmatch(wanted):
-        height = int(re.sub(r"\D", "", wanted))
-        if await context.reader.view(lambda snapshot: height <= snapshot.height):
-            return [SearchResult(kind="block", name=str(height))]
-    found = await context.reader.view(lambda snapshot: list(_named(snapshot, wanted)))
-    digits = _HASH.fullmatch(wanted.lower().replace(" ", ""))
-    if found or digits is None:
-        return found
-    start = digits[2]
-    pool = context.node.pool
-    if len(start) == DIGITS:
-        digest = bytes.fromhex(start)
+    """Return all that the text in the search field could mean: as a height, as a hash or its start, and as a name."""
+    wanted, pool = " ".join(text.split()), context.node.pool
+    if is_full_hash(wanted):
+        digest = bytes.fromhex(hash_digits(wanted) or "")
         if pool.get_by_id(digest) is not None or pool.dropped(digest) is not None:
-            return [SearchResult(kind="statement", name=start)]
-    found = await context.reader.view(lambda snapshot: list(islice(_with_prefix(snapshot, start), FOUND_MAX)))
-    if found or len(start) < PREFIX_DIGITS_MIN:
+            return [SearchResult(kind="statement", name=digest.hex())]
+    return await context.reader.view(lambda snapshot: _find_on_chain(snapshot, wanted))
+
+
+def _find_on_chain(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
+    digits, height = hash_digits(text), wanted_height(text)
+    found = [] if digits is None else _find_hashes(snapshot, digits)
+    if height is not None and height <= snapshot.height:
+        same_block = snapshot.header_at(height).hash.hex()
+        found = [
+            SearchResult(kind="block", name=str(height)),
+            *(item for item in found if item.name != same_block),
+        ]
+    if not (found and _names_a_hash(text)):
+        found += _named(snapshot, text)
+        found += (
+            find_models(snapshot, snapshot.catalogue, text)
+            + find_titles(snapshot, text)
+            + find_authors(snapshot, text)
+        )
+    statuses = ImageStatuses(snapshot)
+    return [_with_status(snapshot, statuses, item) for item in {item.page: item for item in found}.values()]
+
+
+def _with_status(snapshot: ChainSnapshot, statuses: ImageStatuses, item: SearchResult) -> SearchResult:
+    if item.kind not in {"model", "statement"}:
+        return item
+    named = bytes.fromhex(item.name)
+    parts = group_parts(snapshot, named)
+    return replace(item, result=statuses.summaries.of(parts).result if parts else statuses.of_batch(named))
+
+
+def _find_hashes(snapshot: ChainSnapshot, digits: str) -> list[SearchResult]:
+    found = list(islice(_with_prefix(snapshot, digits), FOUND_MAX))
+    if found or len(digits) < PREFIX_DIGITS_MIN:
         return found
-    groups = await context.reader.view(lambda snapshot: batch_ids(snapshot, start))
-    return [SearchResult(kind="statement", name=group.hex()) for group in groups]
+    groups = [SearchResult(kind="statement", name=group.hex()) for group in batch_ids(snapshot, digits)]
+    return groups or list(islice(_with_weights(snapshot, digits), FOUND_MAX))
 
 
-def is_short_hash(text: str) -> bool:
-    """Return whether a search text is an abbreviated hash.
+def _with_weights(snapshot: ChainSnapshot, digits: str) -> Iterator[SearchResult]:
+    """Yield the models whose weights have a SHA-256 that starts with these digits."""
+    chain = snapshot.chain
 
-    If such a search finds nothing, that does not show that an image is unregistered.
-    """
-    digits = _HASH.fullmatch(text.lower().replace(" ", ""))
-    return digits is not None and len(digits[2]) < DIGITS
+    def weights_of(model: bytes) -> bytes:
+        stored = chain.statement(model)
+        return ABSENT if stored is None else Stage.decode(stored[1].payload).artifact
+
+    for entry, label in snapshot.catalogue.models(snapshot)[-WEIGHTS_SEARCHED_MAX:]:
+        weights = chain.cached(("weights", entry.id), partial(weights_of, entry.id), len)
+        if weights != ABSENT and weights.hex().startswith(digits) and not snapshot.text.hides(entry.id):
+            shown = shown_label(chain, entry.id, label)
+            yield SearchResult(kind="model", name=entry.id.hex(), label=shown, author=entry.author.hex())
+
+
+def pasted_hash(text: str) -> str | None:
+    """Return the hash in the output of a tool such as `sha256sum`, or in `sha256:HASH`. A link is no such output."""
+    found = [] if "://" in text else _PASTED_HASH.findall(text.lower())
+    if not found:
+        return None
+    # A file's name may be a hash too. It follows the hash, except in `SHA256 (FILE) = HASH`.
+    return str(found[-1] if text.rstrip().lower().endswith(f"= {found[-1]}") else found[0])
+
+
+def hash_digits(text: str) -> str | None:
+    """Return the digits of a text that is a hash or the start of one, and otherwise None."""
+    found = _HASH.fullmatch(text.lower().replace(" ", ""))
+    return None if found is None else found[2]
+
+
+def is_full_hash(text: str) -> bool:
+    """Return whether a text is a whole hash. Only then does an empty result show that an image is not registered."""
+    return len(hash_digits(text) or "") == DIGITS
+
+
+def wanted_height(text: str) -> int | None:
+    """Return the height that a text could mean, such as `1,067`, `#45` or `block 45`."""
+    number = text.lower().removeprefix("block ")
+    return int(re.sub(r"\D", "", number)) if _HEIGHT.fullmatch(number) else None
 
 
 def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
@@ -100,7 +162,7 @@ def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
 
 
 def find_authors(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
-    """Return the accounts whose name has every word of the text. `find` returns those with exactly that name."""
+    """Return the accounts whose name has every word of the text. `_named` yields those with exactly that name."""
     if _names_a_hash(text) or not (words := search_form(text).split()):
         return []
     names = ((key, search_form(name)) for key, name in names_of(snapshot.chain, snapshot.state).items())
@@ -110,8 +172,7 @@ def find_authors(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
 
 def _names_a_hash(text: str) -> bool:
     """Return whether a text is a long hash. A title or name that quotes it must not hide that nothing has this hash."""
-    digits = _HASH.fullmatch(text.lower())
-    return digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN
+    return len(hash_digits(text) or "") >= PREFIX_DIGITS_MIN
 
 
 def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> list[SearchResult]:
@@ -119,7 +180,7 @@ def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> lis
     words = search_form(text).split()
     if not words:
         return []
-    if len(text) >= DIGITS and _HASH.fullmatch(text.lower()):
+    if is_full_hash(text):
         return []  # a model named after an image's hash must not hide that the image is not registered
     found = [
         SearchResult(kind="model", name=entry.id.hex(), label=label, author=entry.author.hex())

@@ -27,6 +27,7 @@ from facechain.node.api.views.statements import MempoolStatus, payload_view, sta
 
 from .batch_card import card_view
 from .batch_labels import LabelCache
+from .block_list import erasure_in, kind_label
 from .image_grid import face_page
 from .page_helpers import link_view, show_page
 from .revocation_status import ImageStatuses
@@ -106,6 +107,9 @@ def _shown_statement(snapshot: ChainSnapshot, statement_id: bytes, pooled: Mempo
     found = pooled.statement if place is None else snapshot.chain.brief_statement_at(place)
     if found is None or found.kind is Kind.IMAGE_BATCH:
         return {"statement": view, "is_hidden": snapshot.text.hides(statement_id)}
+    if (erasure := erasure_in(found)) is not None:
+        payload = {"targets": [{"target": erasure.batch.hex(), "record": erasure.record}]}
+        return {"statement": {**view, "kind": kind_label(found), "payload": payload}, "is_hidden": False}
     signed = found.decode_payload()
     shown = snapshot.text.payload(statement_id, signed)
     return {

@@ -47,6 +47,9 @@ SURELY_WAITED_SECONDS: Final = 0.0002
 After a faster call, the connection yields to the event loop itself, so that a busy peer cannot starve them.
 """
 
+SILENT_PING_INTERVALS: Final = 1.5
+"""A peer counts as silent after this many ping intervals without a frame, long before it is disconnected."""
+
 COUNTS_PER_TIMEOUT: Final = 30
 """How many times the socket's byte counters are read during the shortest extendable timeout."""
 
@@ -253,6 +256,12 @@ class PeerConnection:
                 self._fail(PeerTimeout(DisconnectReason.PING_TIMEOUT, text))
                 return
             await asyncio.sleep(PROBE_POLL_SECONDS)
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether this node has waited so long for a frame that the peer must have left a ping unanswered."""
+        since, limit = self._listens_since, SILENT_PING_INTERVALS * self._timeouts.ping_interval_seconds
+        return since is not None and time.monotonic() - since > limit and not self.is_transferring()
 
     def _listened_seconds(self) -> float:
         """Return the total time spent waiting for the peer's frames, excluding time when this node was not reading."""

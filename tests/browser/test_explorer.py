@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from PIL import Image
-from playwright.async_api import Browser, FilePayload, Page
+from playwright.async_api import Browser, FilePayload, Page, expect
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
@@ -110,6 +110,32 @@ async def test_home_page_shows_new_blocks_and_reports_a_lost_connection(browser:
         assert await page.locator("#lost").is_hidden()
         await served.server.__aexit__(None, None, None)
         await page.wait_for_selector("#lost", state="visible")
+
+
+async def test_open_pages_follow_a_partition_and_its_healing_without_a_block(browser: Browser) -> None:
+    async with serve() as served, browse(browser) as (context, _):
+        pages = [await context.new_page(), await context.new_page()]
+        for page, path in zip(pages, ("/", "/network"), strict=True):
+            await page.goto(served.server.url + path)
+        peer = served.node.connected.pop()
+        for page in pages:
+            await expect(page.locator("#state")).to_contain_text("has no peers", timeout=60_000)
+            await expect(page.locator(".pulse")).to_contain_text("No peers are connected")
+        served.node.connected.append(peer)
+        for page in pages:
+            await expect(page.locator("#state")).to_have_text("", timeout=60_000)
+            await expect(page.locator(".pulse")).to_contain_text("of 1 peer")
+
+
+async def test_focused_tile_is_replaced_and_passes_the_focus_on(browser: Browser) -> None:
+    async with serve() as served, browse(browser) as (context, _):
+        await served.node.seal()
+        page = await context.new_page()
+        await page.goto(served.server.url)
+        await page.focus("#s1 a")
+        await served.node.seal()
+        await expect(page.locator("#s2 a").first).to_be_focused(timeout=60_000)
+        await expect(page.locator("#s1")).to_have_count(0)
 
 
 async def test_everything_works_without_scripts(browser: Browser) -> None:

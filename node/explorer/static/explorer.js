@@ -63,8 +63,8 @@ for (const place of document.querySelectorAll("[data-node-url], [data-link-node]
 }
 
 // Commands, links and long hashes can be copied. Browsers give the clipboard to pages from https or this machine only; others select.
-for (const code of document.querySelectorAll(".full, .command code, .share code")) {
-  if (code.matches(".full") && !/^[0-9a-f]{64,}$/.test(code.textContent)) continue;
+const addCopyButton = (code) => {
+  if (code.matches(".full") && !/^[0-9a-f]{64,}$/.test(code.textContent)) return;
   const button = Object.assign(document.createElement("button"), { type: "button", className: "copy", textContent: "Copy" });
   button.setAttribute("aria-label", `Copy ${code.textContent.slice(0, code.matches(".full") ? 8 : 15)}…`);
   button.addEventListener("click", async () => {
@@ -75,7 +75,9 @@ for (const code of document.querySelectorAll(".full, .command code, .share code"
     setTimeout(() => { button.textContent = "Copy"; }, 1500);
   });
   code.after(" ", button);
-}
+};
+const addCopyButtons = (part) => part.querySelectorAll(".full, .command code, .share code").forEach(addCopyButton);
+addCopyButtons(document);
 
 // Times are in UTC; the visitor's local time is added next to them.
 const tellLocalTimes = (part) => {
@@ -90,13 +92,13 @@ const tellLocalTimes = (part) => {
 };
 tellLocalTimes(document);
 
-// The first page follows the tip. Only what differs is touched, so that focus, selection and scroll stay.
+// The home page and the network page follow the node. Only what differs is touched, so that focus, selection and scroll stay.
 const mendChildren = (shown, fresh) => {
   const wanted = new Set([...fresh.children].map((child) => child.id).filter(Boolean));
   let at = shown.firstChild;
   const drop = () => {
     const next = at.nextSibling;
-    if (!at.contains(document.activeElement)) at.remove();
+    at.remove();
     at = next;
   };
   for (const child of [...fresh.childNodes]) {
@@ -138,25 +140,25 @@ if (document.querySelector("[data-live]")) {
   const live = document.getElementById("live");
   const lost = document.getElementById("lost");
   let skew = 0;
-  const compareClocks = () => { skew = Number(live.querySelector("[data-now]").dataset.now) - Date.now(); };
-  const get = async (address, type) => {
-    // `fetch` refuses a URL with a password, and the page's own URL may have one.
-    const url = new URL(address, location.origin + location.pathname);
-    const answer = await fetch(url, { headers: { Accept: type }, signal: AbortSignal.timeout(TIMEOUT_MS) });
-    if (!answer.ok) throw new Error(`${url} answered ${answer.status}`);
-    return answer;
-  };
+  const compareClocks = () => { skew = Number(live.dataset.now) - Date.now(); };
+  // The whole page is asked for, because a node that is cut off gets no block by which to notice a change.
   const refresh = async () => {
-    const answer = await get(location.search, "text/html");
-    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html").getElementById("live");
-    if (!fresh) return;
+    // `fetch` refuses a URL with a password, and the page's own URL may have one.
+    const url = location.origin + location.pathname + location.search;
+    const answer = await fetch(url, { headers: { Accept: "text/html" }, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (!answer.ok) throw new Error(`${url} answered ${answer.status}`);
+    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const [focused, list] = [document.activeElement, document.activeElement.closest("ol, section")];
     tellLocalTimes(fresh);
-    mend(live, fresh);
+    addCopyButtons(fresh);
+    for (const id of ["state", "live"]) mend(document.getElementById(id), fresh.getElementById(id));
+    if (!focused.isConnected) list?.querySelector("a")?.focus({ preventScroll: true });
     compareClocks();
   };
   compareClocks();
   setInterval(() => {
     const age = live.querySelector("[data-since]");
+    if (!age) return;
     const text = ago(Math.max(0, Math.floor((Date.now() + skew - Number(age.dataset.since)) / 1000)));
     if (age.textContent !== text) age.textContent = text;
   }, 1000);
@@ -169,8 +171,7 @@ if (document.querySelector("[data-live]")) {
     if (document.hidden || isChecking) return;
     isChecking = true;
     try {
-      const { blocks } = await (await get(`${root}v1/blocks?limit=1`, "application/json")).json();
-      if (blocks[0].hash !== live.dataset.live || !lost.hidden) await refresh();
+      await refresh();
       lost.hidden = true;
     } catch {
       if (lost.hidden) lost.querySelector("b").textContent = new Date().toLocaleTimeString();

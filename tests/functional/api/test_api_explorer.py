@@ -180,6 +180,11 @@ async def test_search_goes_to_whatever_is_named() -> None:
         for wanted, place in (
             ("1", "/block/1"),
             ("#1", "/block/1"),
+            ("Block 1", "/block/1"),
+            (f"{picture.file_hash.hex()}  {'long/' * 40}a.png", f"/image/{picture.file_hash.hex()}"),
+            (f"sha256:{picture.file_hash.hex()}", f"/image/{picture.file_hash.hex()}"),
+            (f"SHA256 ({block_hash}.png) = {picture.file_hash.hex()}", f"/image/{picture.file_hash.hex()}"),
+            (f'"{told.batch.id.hex()[:9]}"', f"/statement/{told.batch.id.hex()}"),
             (f"{block_hash[:12]}…", f"/block/{block_hash}"),
             (f"0x{told.batch.id.hex()[:9]}", f"/statement/{told.batch.id.hex()}"),
             (f" {picture.pixel_hash.hex()[:7].upper()} ", f"/image/{picture.pixel_hash.hex()}"),
@@ -207,6 +212,9 @@ async def test_search_goes_to_whatever_is_named() -> None:
         )
         assert "&lt;script&gt;" in await served.page("/search?q=%3Cscript%3E", status=404)
         await served.page("/search?q=" + "a" * 201, status=400)
+        assert "for an image:" not in await served.page("/search?q=99999", status=404)
+        weights = await served.page(f"/search?q={told.training.decode_payload().artifact.hex()}")
+        assert f"model/{told.training.id.hex()}" in weights
         assert "Enter a title" in await served.page("/search")
 
 

@@ -8,6 +8,7 @@ from facechain.node.explorer import block_strip
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.maintenance import prune
+from facechain.node.wire import connection
 from support.api import register, serve, write_objects
 from support.chain import ADMIN, SUBMITTER, ChainBuilder
 from support.file_requests import Authors, ask
@@ -103,7 +104,7 @@ async def test_pruned_block_is_not_said_to_be_empty():
         assert "0 statements" not in page
 
 
-async def test_peer_at_the_same_height_on_another_branch_does_not_follow_this_chain(tmp_path):
+async def test_peer_at_the_same_height_on_another_branch_does_not_follow_this_chain(tmp_path, monkeypatch):
     authors = Authors()
     rival = ChainBuilder(authors.genesis)
     async with live_node(tmp_path / "a", authors.genesis) as node:
@@ -119,3 +120,5 @@ async def test_peer_at_the_same_height_on_another_branch_does_not_follow_this_ch
             page = (await ask(node, "/about"))[1].decode()
             assert "1 of 1 peer follows this chain" in page
             assert node.node.peers()[0].address not in page
+            monkeypatch.setattr(connection, "SILENT_PING_INTERVALS", 0)
+            await node.until(lambda: node.node.status().following_peers == 0)

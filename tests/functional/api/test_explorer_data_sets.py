@@ -165,7 +165,9 @@ async def test_search_finds_models_by_name() -> None:
         await served.node.seal()
         listed = re.findall(r'href="./model/\w+">(.*?)</a>', await served.page("/search?q=portraits"))
         assert listed == ["portraits", "&lt;b&gt;better&lt;/b&gt; portraits"]
-        assert "<title>Block 1" in await served.page("/search?q=1")
+        both = await served.page("/search?q=1")
+        assert 'href="./block/1"' in both
+        assert 'href="./model/' in both
         await served.page(f"/search?q={unregistered}", status=404)
         await served.page(f"/model/{batch.id.hex()}", status=404)
 

@@ -156,7 +156,9 @@ def check_batch(history, client, command, number):
         "verify": withdrawn_lines(command, "verify", batch.folder, proof),
     }
     assert answers == dict.fromkeys(answers, (7 if expected else 0, expected)), number
-    flagged = re.findall(r'image/(\w+)" class="against"', page(history.node, f"/statement/{batch_id.hex()}"))
+    flagged = re.findall(
+        r'image/(\w+)[^"]*" class="against"', page(history.node, f"/statement/{batch_id.hex()}")
+    )
     assert set(flagged) == expected
     assert set(map(int, client.compliance(batch_id, sample=1).withdrawn)) == withdrawn
     assert client.audit_batch(batch.folder, regenerate=False).exit_code == (7 if expected else 0)
