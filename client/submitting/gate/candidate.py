@@ -7,9 +7,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.errors import CheckFailedError, UnreachableError
+from facechain.client.base.failures import Failure, failure_of
+from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, ClientError
 from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
 from facechain.client.submitting.outbox.archive import with_archived
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Draft, OutboxBatch
     from facechain.client.submitting.request import SubmitRequest
     from facechain.consensus.image_records import Records
+
+LOOK_UPS_MIN: Final = 16
 
 
 @dataclass(kw_only=True)
@@ -151,8 +155,26 @@ class Candidate:
     async def statuses(self, client: NodeApi) -> Sequence[ImageStatus]:
         """Return what the node knows about each of `pixel_hashes`. It is asked only once."""
         if self._statuses is None:
-            self._statuses = await client.find(self.pixel_hashes)
+            self._statuses = await _look_up(client, self.pixel_hashes)
         return self._statuses
+
+
+async def _look_up(client: NodeApi, hashes: Sequence[bytes]) -> list[ImageStatus]:
+    """Look up hashes in bulk, in smaller requests if the line does not last for a large one."""
+    found, size = list["ImageStatus"](), LOOK_UPS_PER_REQUEST
+    while len(found) < len(hashes):
+        some = hashes[len(found) : len(found) + size]
+        try:
+            answer = await client.find(some)
+        except UnreachableError as error:
+            if failure_of(error) is not Failure.DROPPED or len(some) <= LOOK_UPS_MIN:
+                raise
+            size = max(len(some) // 8, LOOK_UPS_MIN)
+            continue
+        if len(answer) != len(some):
+            raise CheckFailedError(f"the node answered {len(answer)} of {len(some)} look-ups")
+        found += answer
+    return found
 
 
 def is_kept_back(batch: OutboxBatch) -> bool:

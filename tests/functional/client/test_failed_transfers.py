@@ -1,6 +1,7 @@
 """How a transfer ends when the node restarts, a proxy answers in its place, or a file cannot be sent."""
 
 import asyncio
+import shutil
 import ssl
 from contextlib import asynccontextmanager, suppress
 
@@ -148,6 +149,8 @@ def test_image_that_another_batch_keeps_private_stops_no_other(image_node, capsy
         "previews",
         "--key",
         "other",
+        "--data-dir",
+        str(shutil.copytree(data_dir, "their data")),
         "--wait",
         "1",
     )

@@ -121,7 +121,7 @@ def test_windows_fetches_the_names_that_it_allows_and_lists_the_others(image_nod
     others = {"why?/1.png": image_file(2), "nul.png": image_file(3), "x" * 250 + "/1.png": image_file(4)}
     others |= dict.fromkeys(("README.md:stream", "README.md.", "CONOUT$"), b"text")
     ours, theirs = write_tree(tmp_path / "ours", allowed | others), tmp_path / "theirs"
-    link = output(capsys, *submit(ours, "--publish-folder", "--wait", "1"))["link"]
+    link = output(capsys, *submit(ours, "--publish-folder", "--wait", "1", "--yes"))["link"]
     checkpoint(image_node)
     fetch = ["fetch", link, "--out", theirs]
     out, _ = run_on("windows", [*fetch, "--json"], fetch, ["verify", theirs], code=1)

@@ -125,7 +125,9 @@ def test_shortcut_agrees_with_the_full_check_or_declines():
     shared, provenance = SharedProof.of(first, judge_claim(first, Subject(), own)), read_provenance(second)
     for file_hash in (None, bytes(32), provenance.record.file_hash):
         subject = Subject(pixel_hash=provenance.record.pixel_hash, file_hash=file_hash)
-        assert shared.check(second.encode(), subject.pixel_hash).claim(subject) == judge_claim(second, subject, own)
+        assert shared.check(second.encode(), subject.pixel_hash).claim(subject) == judge_claim(
+            second, subject, own
+        )
     by_file = Subject(file_hash=provenance.record.file_hash)
     claim = judge_claim(second, by_file, own)
     assert restate_checks(shared.claim.verdict, provenance, by_file) == claim.verdict
