@@ -9,9 +9,9 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.client.base.errors import CheckFailedError, UnreachableError
+from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
 from facechain.client.base.failures import Failure, failure_of
-from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, ClientError
+from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
 from facechain.client.submitting.outbox.archive import with_archived
