@@ -75,7 +75,7 @@ def test_a_study_that_has_begun_keeps_the_reading_rules_of_its_runs(tmp_path):
     assert study.rules_of_study(tmp_path / "new") is LATEST_RULES
     (tmp_path / "as-printed-0").mkdir()
     (tmp_path / "as-printed-0/dataset.json").write_text('{"digest": "00", "files": {}}')
-    assert study.rules_of_study(tmp_path) is ReadingRules.FIRST
+    assert study.rules_of_study(tmp_path) is ReadingRules.FIRST_ON_WHITE
 
 
 def test_each_batch_comes_from_one_cluster_and_all_images_are_equally_likely():
