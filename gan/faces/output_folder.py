@@ -149,12 +149,8 @@ def _leftovers(out: Path) -> list[str]:
 
 
 def _is_stage_file(path: Path, stages: Mapping[str, Any]) -> bool:
-    if stages.keys() - {
-        "format",
-        "stages",
-        HASHES_FIELD,
-        VERDICT_FIELD,
-    } or path.read_bytes() != canonical_json(stages):
+    known = {"format", "stages", "random_seed", HASHES_FIELD, VERDICT_FIELD}
+    if stages.keys() - known or path.read_bytes() != canonical_json(stages):
         return False
     if HASHES_FIELD in stages:
         return bool(stages[HASHES_FIELD]["stages"] == _hash_of_stages(stages))

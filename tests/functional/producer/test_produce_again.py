@@ -42,7 +42,7 @@ def test_first_does_not_publish_a_seed_that_submit_kept_private(capsys):
     output(capsys, "submit", "--batch", "batch", "--key", "sam", "--private")
     assert extend(seed) == 3
     assert "a private batch has this seed" in capsys.readouterr().err
-    output(capsys, "submit", "--batch", "batch", "--key", "sam")
+    output(capsys, "submit", "--batch", "batch", "--key", "sam", "--disclose", "withheld")
     assert extend(seed) == 0
 
 

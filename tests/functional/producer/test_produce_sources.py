@@ -119,13 +119,17 @@ def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explo
     }
     assert selected == {"metadata.jsonl", *(row["file_name"] for row in table())}
     assert len(selected) == 4
-    assert "**Generator:** style" in text
+    assert "**Generator:** unnamed model" in text
     assert r"research only, see \<b\>\[x\](y)\</b\>" in text
 
     image = "batch/images/00000001.png"
     found = output(capsys, "audit", image, "--regenerate", "--generator", "style.onnx")
     provenance = found["claims"][0]["story"]
-    assert (found["exact"], provenance["terms"], provenance["model"]["name"]) == (True, terms, "style")
+    assert (found["exact"], provenance["terms"], provenance["model"]["name"]) == (
+        True,
+        terms,
+        "unnamed model",
+    )
     assert provenance["cluster"] == table()[1]["cluster"]
     for page in (f"image/{provenance['pixel_hash']}", "models"):
         with urlopen(f"{image_node.url}/{page}") as answer:

@@ -74,7 +74,7 @@ def test_what_is_produced_encrypted_leaves_encrypted(
     with ApiThread(make_genesis(heartbeat_ms=0), objects=tmp_path / "held") as node:
         monkeypatch.setenv("FACECHAIN_API", node.url)
         monkeypatch.setenv("FACECHAIN_API_TOKEN", node.token)
-        assert produce(tmp_path / "batch", "--encrypt", "--count", "4") == 0
+        assert produce(tmp_path / "batch", "--encrypt", "--count", "4", "--disclose", "seed") == 0
     assert json.loads(capsys.readouterr().out)["receipt"]["objects"] == {"sent": 4}
     held = list((tmp_path / "held").glob("??/*"))
     assert len(held) == 4

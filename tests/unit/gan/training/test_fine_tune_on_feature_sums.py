@@ -99,7 +99,7 @@ def test_the_record_and_the_audit_say_what_the_guarantee_does_not_cover(cpu, tmp
     small = ReportOptions(generated=8, verifier=False)
     report = report_on(out, open_dataset(data, resolution=32), device=cpu, options=small)
     assert report.bounds == pytest.approx({0.001: 0.138, 0.01: 0.372}, abs=0.001)
-    _, training, privacy = read_stages(out / "stage.json")
+    _, training, privacy = read_stages(report.stage)
     assert epsilon_warning(dict(training.details)) is None
     assert "does not cover the public data" in privacy_line(privacy)
     for text in (dict(training.details)["dp_not_covered"], privacy_line(privacy)):
