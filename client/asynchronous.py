@@ -39,7 +39,7 @@ from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.wait_argument import FINAL, WaitFor, confirmations_of
 from facechain.consensus.enums_and_permissions import Kind
-from facechain.node.settings.data_dir import DataDir, default_data_dir
+from facechain.system.data_dir import DataDir, default_data_dir
 from facechain.system.files.temporary import temporary_folder
 
 from .compliance import SAMPLE_IMAGES

@@ -26,18 +26,19 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.params import Genesis
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.data_dir import DataDir, default_data_dir, known_network
 from facechain.node.settings.genesis_file import (
     GenesisDocument,
     missing_genesis_advice,
     read_genesis,
     write_document,
 )
+from facechain.node.settings.known_network import known_network
 from facechain.node.settings.value_types import PEER_PORT, Endpoint
 from facechain.node.wire.errors import DisconnectReason, WireError
 from facechain.node.wire.genesis_exchange import ANY_NETWORK
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import request_genesis
+from facechain.system.data_dir import DataDir, default_data_dir
 from facechain.version import find_version
 
 

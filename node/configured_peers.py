@@ -9,9 +9,9 @@ from facechain.consensus.base.exit_codes import ReportedError
 from facechain.node.maintenance.lost_blocks import UNREADABLE, reading_store
 from facechain.node.peers.rules.address_entry import AddressEntry
 from facechain.node.settings.config import load_config
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import had_peers
 from facechain.node.store.schema import Table
+from facechain.system.data_dir import DataDir
 
 
 def has_configured_peers(layout: DataDir, environment: Mapping[str, str]) -> bool:

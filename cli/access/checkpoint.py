@@ -25,7 +25,7 @@ from facechain.cli.common.submit_statement import Signing, report_decision, repo
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.cli.terminal_text import next_lines
 from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 from facechain.system.signals import call_on_signals
 from facechain.system.systemd import notify_ready
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.statement_signing import Author
     from facechain.client.witnessing.witness import WitnessReport
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.group()

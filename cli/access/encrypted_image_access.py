@@ -25,13 +25,13 @@ from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError, UsageError
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.media.dataset.link import is_web_address
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.decrypting import DecryptionKey
     from facechain.consensus.payloads import ViewGrant
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 OUT = file_option(
     "--out",

@@ -33,7 +33,7 @@ from facechain.consensus.enums_and_permissions import Kind
 if TYPE_CHECKING:
     from facechain.client.administering.administrator_replacement import RotationNames
     from facechain.node.keys.keystore import KeyInfo, Keystore
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 NAME_ARGUMENT = click.argument("name")
 """The click argument for the name of a key in the data directory."""

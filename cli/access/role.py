@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import Proposal, Proposals, RoleHolding, Roles
     from facechain.consensus.payloads import RoleProposal
-    from facechain.node.settings.data_dir import DataDir
     from facechain.node.settings.quorum_advice import Concern
+    from facechain.system.data_dir import DataDir
 
 ROLE_NAMES = ("admin", "producer", "submitter", "viewer")
 GRANT, REVOKE = "grant", "revoke"

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from facechain.client.administering.stolen_key import SuspectStatement, Theft
     from facechain.client.base.responses import RoleHolding
     from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 _IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")
 _REVOKED: Final = "The key is revoked: neither it nor any successor holds a role."

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from facechain.media.anonymization.stand_ins.portraits import StandIns
     from facechain.media.faces.detection import Detector
     from facechain.media.marks.marker import Marker
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 class _PathOrUrl(PathType):

@@ -16,7 +16,7 @@ from facechain.cli.common.options import Command, file_option
 from facechain.cli.common.output import say, say_left_out, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
-from facechain.node.settings.data_dir import PRIVATE_MODE
+from facechain.system.data_dir import PRIVATE_MODE
 from facechain.system.errors import ConfigError
 from facechain.system.platforms import HAS_BUILT_IN_DESKTOP
 from facechain.system.signals import INTERRUPTS, call_on_signals
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from facechain.media.anonymization.anonymize_review_and_mark import Anonymizer
     from facechain.media.anonymization.review.review_folder import ReviewFolder
     from facechain.media.anonymization.review_session import ReviewSession
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def review_options(command: Command) -> Command:

@@ -12,7 +12,7 @@ from .hexadecimal import hash_or_file
 from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: DataDir) -> Audit:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from facechain.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str, data_dir: DataDir) -> str:

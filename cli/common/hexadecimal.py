@@ -10,7 +10,7 @@ from facechain.cli.errors import UsageError
 from facechain.client.base.hash_parsing import HASH_DIGITS, hash_fault, hash_unless_file, parse_hash
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def read_hash(what: str, text: str) -> bytes:

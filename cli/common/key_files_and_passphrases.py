@@ -28,7 +28,7 @@ from .output import say_detail, say_warning
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.node.keys.keystore import KeyInfo
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 PASSPHRASE: Final = "FACECHAIN_PASSPHRASE"  # noqa: S105 - the name of a variable
 NEW_PASSPHRASE: Final = "FACECHAIN_NEW_PASSPHRASE"  # noqa: S105 - the name of a variable

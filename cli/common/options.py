@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar, cast
 import click
 
 from facechain.client.base.node_url import DEFAULT_API
-from facechain.node.settings.data_dir import DataDir, default_data_dir
+from facechain.system.data_dir import DataDir, default_data_dir
 
 from .path_types import PATH_OR_TEXT, PathType
 

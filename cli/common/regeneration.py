@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from facechain.gan.faces.regenerate_image import ImageRegenerator, Regeneration
     from facechain.media.pixels.pixel_hashing import Pixels
     from facechain.media.verdict.examine_image import AuditedImage
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 CANNOT_REGENERATE: Final = "without it, the image cannot be regenerated or attested"
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
     from facechain.client.auditing.image.audit import Audit
     from facechain.consensus.audit.verify_absence import JudgedAbsence
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def write_proof(

@@ -16,7 +16,7 @@ import click
 from facechain.cli.errors import ARGUMENTS, CommandError, UsageError, changed_command
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.media.dataset.published_model import RISKS, PublishedModel
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from facechain.client.submitting.submitter import RunBlocking, Submitter
     from facechain.consensus.base.signing import LedgerKey
     from facechain.media.dataset.folder_listing import Counted
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 T = TypeVar("T")
 ROWS_ON_SCREEN = 15

@@ -14,7 +14,7 @@ from facechain.cli.errors import CommandError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.media.dataset.link import is_web_address
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 
 from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.enums_and_permissions import Kind
     from facechain.consensus.payloads import AnyPayload
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 T = TypeVar("T")
 

@@ -16,7 +16,7 @@ from .options import is_typed, unnamed_api
 
 if TYPE_CHECKING:
     from facechain.client.synchronous import NodeClient
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:

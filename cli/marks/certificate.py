@@ -12,10 +12,10 @@ from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.media.marks.signatures.certificate_files import read_pem
-from facechain.node.settings.data_dir import CHAIN_FILE, ROOT_FILE
+from facechain.system.data_dir import CHAIN_FILE, ROOT_FILE
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.group()

@@ -27,7 +27,7 @@ from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.trust_lists import TrustLists
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

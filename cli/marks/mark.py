@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
     from facechain.media.marks.mark_folder import MarkReport
     from facechain.media.marks.marker import MarkOptions
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

@@ -23,7 +23,7 @@ from .read_marks_in_folder import ReadResult, read_many
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.trust_lists import TrustLists
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from facechain.node.api.auth.named_tokens import Tokens
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.group()

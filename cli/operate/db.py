@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from facechain.node.maintenance.lost_blocks import BeforeDrop, DroppedBlocks
     from facechain.node.maintenance.progress import Progress
     from facechain.node.maintenance.verify_report import Check, VerifyReport
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .recovery import Loss
 

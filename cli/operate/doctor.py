@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.node.maintenance.doctor_findings import DoctorFinding
     from facechain.node.settings.config import NodeConfig
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
 """Maps a wildcard listening address to the loopback address at which the node can be reached."""

@@ -38,8 +38,8 @@ from .single_server import init_single_server
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Genesis, Params
-    from facechain.node.settings.data_dir import DataDir
     from facechain.node.settings.genesis_file import GenesisDocument
+    from facechain.system.data_dir import DataDir
 
 GENESIS_ARGUMENT = click.argument("file", type=PathType(dir_okay=False))
 

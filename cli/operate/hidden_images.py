@@ -15,7 +15,7 @@ from facechain.cli.errors import CommandError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from facechain.client.administering.hiding import HidingTarget
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.group()

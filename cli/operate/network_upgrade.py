@@ -14,7 +14,7 @@ from facechain.cli.errors import RefusedError
 from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 VERSIONS = click.IntRange(min=1, max=2**32 - 1)
 HEIGHTS = click.IntRange(min=1, max=2**63 - 1)

@@ -166,9 +166,9 @@ def _run(config: NodeConfig, passphrases: Passphrases, *, named: Container[str])
     from facechain.client.joining import obtain_genesis
     from facechain.node.node_logs import flush_log, start_logging
     from facechain.node.run import run_node
-    from facechain.node.settings.data_dir import DataDir
     from facechain.node.settings.network_filesystem_warning import warn_of_share
     from facechain.node.settings.signing_certificates import is_certificate_named
+    from facechain.system.data_dir import DataDir
 
     from .upload_registration import MarkingClients, register
 

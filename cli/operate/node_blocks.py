@@ -17,7 +17,7 @@ from facechain.client.base.node_url import without_credentials
 from .node_status_and_stop import check_running
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

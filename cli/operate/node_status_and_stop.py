@@ -19,7 +19,7 @@ from facechain.consensus.base.display import counted
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 STOP_SECONDS = 60.0
 

@@ -18,7 +18,7 @@ from facechain.consensus.base.display import time_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.group()

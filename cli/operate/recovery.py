@@ -54,11 +54,11 @@ from facechain.node.repair_advice import (
     command_in,
     restore_store,
 )
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.last_start import belongs_to_node, running_api
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME
 from facechain.node.store.interface import Reader
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import sync_folder
 from facechain.system.files.synced import sync_files
 

@@ -59,8 +59,8 @@ from facechain.node.api.base.marking_interface import MarkingStatus
 from facechain.node.api.base.upload_decoding_queue import UploadDecoder
 from facechain.node.keys.external_signer_key import KeySigningError
 from facechain.node.keys.owner_only_files import UnsafePermissions
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.signing_certificates import CertificateWatch, certificate_files
+from facechain.system.data_dir import DataDir
 from facechain.system.files.temporary import temporary_folder
 from facechain.system.files.zip_archive import (
     ARCHIVE_STARTS,

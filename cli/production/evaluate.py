@@ -384,10 +384,9 @@ def _evaluate_images(images: Path, request: _Request) -> None:
 
 def _secret() -> bytes:
     """Return the author's secret for salts. It stays in the data directory, because --out may be published."""
-    from facechain.client.base.node_url import DATA_DIR_VARIABLE
     from facechain.media.dataset.seed_store import SeedStore
-    from facechain.node.settings.data_dir import DataDir, default_data_dir
     from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
+    from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir, default_data_dir
 
     named = os.environ.get(DATA_DIR_VARIABLE)
     data_dir = DataDir(root=Path(named).expanduser() if named else default_data_dir())

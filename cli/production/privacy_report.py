@@ -30,7 +30,7 @@ from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
     from facechain.gan.model.config import TrainingConfig
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 UNITS = ("image", "identity")
 _FOR_RUNS = ("generated", "probes", "verifier")

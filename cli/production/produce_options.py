@@ -45,7 +45,7 @@ from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
 from facechain.media.disclosure import Disclosure
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 
 from .image_source import SourceOptions
 from .producer_node import (
@@ -64,7 +64,7 @@ if TYPE_CHECKING:
     from facechain.gan.producer_setup import ProducerSetup
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 STORE_FOLDER = "images"
 CLUSTERING_SEED = "0"

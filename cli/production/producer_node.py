@@ -29,7 +29,7 @@ from facechain.cli.errors import (
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from facechain.gan.privacy.set_people import Separation
     from facechain.gan.privacy.set_report import PeopleReport, SetReport
     from facechain.gan.recognition.real_people import Share
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 def default_sheet(data_dir: "DataDir", images: Path) -> Path:

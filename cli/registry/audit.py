@@ -56,7 +56,7 @@ from .data_set_options import exact_choice, exact_option, subset_option
 if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

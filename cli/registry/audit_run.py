@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .audit_output import AuditOutput
 

@@ -29,7 +29,7 @@ from facechain.system.install_advice import install_advice
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.trust_lists import TrustLists
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

@@ -22,7 +22,7 @@ from facechain.client.auditing.trust.header_chain import HeaderChain
 from facechain.client.auditing.trust.headers_file_sync import sync_headers
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.group()

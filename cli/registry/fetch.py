@@ -28,7 +28,7 @@ from facechain.client.base.node_url import without_credentials
 from facechain.media.dataset.link import is_web_address
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

@@ -16,7 +16,7 @@ from facechain.media.dataset.link import is_web_address
 from facechain.system.command_lines import join_words
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_audit import Audited
     from facechain.client.auditing.trust.fetched_batches import BatchSource
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 PROOF_SUFFIX: Final = ".fcproof"
 

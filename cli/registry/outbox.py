@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from facechain.client.marking.manage_queued_images import Backlog
     from facechain.client.submitting.outbox.store import OutboxBatch
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 _RESUME = Step("to send it, run ", Command("facechain submit --resume"), kind=StepKind.RESUMES)
 _DIGITS_SHOWN = 12

@@ -29,7 +29,7 @@ from facechain.client.submitting.resending import resume_batches
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Step
 from facechain.node.keys.keystore import Keystore, KeystoreError
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 
 
 def resume_all(

@@ -46,7 +46,7 @@ from .next_commands import PROOF_SUFFIX, NextCommands
 
 if TYPE_CHECKING:
     from facechain.client.auditing.data_set.auditor import Auditor
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .audit_output import AuditOutput
 

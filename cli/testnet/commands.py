@@ -19,8 +19,8 @@ from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, 
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Step
-from facechain.node.settings.data_dir import default_data_dir
 from facechain.node.settings.value_types import Endpoint
+from facechain.system.data_dir import default_data_dir
 from facechain.system.processes import ProcessId
 
 from . import face_producer, status_tables

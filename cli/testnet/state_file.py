@@ -17,8 +17,8 @@ from typing import Any, Final, Self
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.steps import Command, Step
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.value_types import Endpoint
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import Durability, write_file
 from facechain.system.files.locks import FOLDER_FLAGS, acquire
 from facechain.system.processes import ProcessId

@@ -13,7 +13,7 @@ from itertools import chain, count
 from pathlib import Path
 
 from facechain.consensus.base.exit_codes import ReportedError
-from facechain.node.settings.data_dir import CHAIN_FILE, PRIVATE_MODE, DataDir
+from facechain.system.data_dir import CHAIN_FILE, PRIVATE_MODE, DataDir
 
 from .create import CERTIFICATE_NAME
 from .state_file import NetworkRecord

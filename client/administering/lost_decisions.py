@@ -37,7 +37,7 @@ from .role_checks import equal_open_proposal
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 BLOCKS_PER_REQUEST: Final = 1_000
 """About how many blocks a node searches for a key in the time of a request over a distant line."""

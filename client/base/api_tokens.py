@@ -22,7 +22,7 @@ from .node_requests import (
 )
 
 if TYPE_CHECKING:
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 ResultT = TypeVar("ResultT")
 

@@ -7,10 +7,10 @@ import os
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.node.settings.last_start import own_api, running_api
+from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir, default_data_dir
 
-from .node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+from .node_url import API_VARIABLE, DEFAULT_API
 
 
 def default_address(data_dir: DataDir) -> str:

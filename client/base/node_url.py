@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 from .errors import UsageError
 
 API_VARIABLE: Final = "FACECHAIN_API"
-DATA_DIR_VARIABLE: Final = "FACECHAIN_DATA_DIR"
 DEFAULT_API: Final = "http://127.0.0.1:7441"
 """The default address of a node's HTTP API."""
 

@@ -31,7 +31,6 @@ from facechain.client.base.errors import (
 )
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
-from facechain.client.base.node_url import DATA_DIR_VARIABLE
 from facechain.client.submitting.gate.refusal import disclosed_kinds
 from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
@@ -49,7 +48,7 @@ from facechain.media.errors import (
 from facechain.media.marks.generator_model import Model
 from facechain.media.option_advice import OPTIONAL_WATERMARK, spelled_for
 from facechain.media.pixels.pixel_hashing import ImageRejected
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir
 
 from .gate_for_images import check_marked
 from .mark_and_queue_image import Markable as Markable  # noqa: PLC0414 - exported

@@ -37,8 +37,8 @@ from facechain.client.submitting.uploads.upload_result import (
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.disclosure import Disclosure
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import is_own_api
+from facechain.system.data_dir import DataDir
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

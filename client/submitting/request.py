@@ -12,7 +12,7 @@ from facechain.client.base.errors import UsageError
 if TYPE_CHECKING:
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.media.marks.generator_model import Model
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

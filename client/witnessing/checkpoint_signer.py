@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from facechain.client.base.responses import StatementStatus
     from facechain.client.submitting.statement_signing import Author
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .vote_file import VoteLog
 

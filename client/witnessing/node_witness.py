@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from facechain.client.submitting.statement_signing import Author
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 RESTART_SECONDS: Final = 5.0
 """The delay before the witness starts again after a failure of its own, such as a full disk."""

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from facechain.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import NodeStatus
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 _START_WITNESS: Final = Command("facechain checkpoint witness --key NAME")
 FIRST_VOTE_ADVICE: Final = Step(

@@ -21,7 +21,7 @@ from facechain.client.base.errors import CheckFailedError
 from facechain.client.base.responses import AnswerError, Fields
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.node.repair_advice import damaged_vote
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.file_access import sync_descriptor
 from facechain.system.file_locks import lock
 from facechain.system.files.atomic_write import sync_folder, write_durably

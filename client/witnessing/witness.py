@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import NodeStatus
     from facechain.client.submitting.statement_signing import Author
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 RETRY_SECONDS: Final = 1.0
 """The delay before reconnecting after the node's event stream ends or fails."""

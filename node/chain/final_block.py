@@ -23,11 +23,11 @@ from facechain.consensus.base.steps import step_lines
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.node.repair_advice import abandon_command
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader, Store
 from facechain.node.store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, stored_number
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import write_file
 
 FORMAT: Final = "facechain-final-block-1"

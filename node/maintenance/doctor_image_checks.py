@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from facechain.consensus.base.steps import Command, Step
 from facechain.node.repair_advice import lost_files
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.files.short_files import find_short
 
 from .doctor_findings import DoctorFinding, warning

@@ -13,9 +13,9 @@ from typing import Final
 
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import belongs_to_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
+from facechain.system.data_dir import DataDir
 from facechain.system.errors import MissingPackageError
 from facechain.system.install_advice import installed_onnx_runtimes, reinstall_advice
 from facechain.system.platforms import IS_POSIX

@@ -21,7 +21,6 @@ from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.maintenance.backups.loss_plan import describe_loss
 from facechain.node.repair_advice import PRUNED_SETS, Notice, damaged_key
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.store.backup_marker import check_finished
 from facechain.node.store.interface import Store
@@ -29,6 +28,7 @@ from facechain.node.store.lmdb_file_check import check_pages
 from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION
 from facechain.node.wire.tls import open_identity, server_context
+from facechain.system.data_dir import DataDir
 
 from .doctor_findings import DoctorFinding, problem, warning
 from .errors import MaintenanceRefused

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.instance_lock import LOCK_NAME
+from facechain.system.data_dir import DataDir
 from facechain.system.file_access import open_descriptor
 from facechain.system.file_locks import lock, unlock
 from facechain.system.processes import ProcessId, wait_for_end

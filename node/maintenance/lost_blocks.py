@@ -21,13 +21,13 @@ from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.final_block import FinalBlockRecord
 from facechain.node.index.chain_index import TIP_KEY, ChainReader
 from facechain.node.repair_advice import Notice, command_in
-from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import NETWORK_KEY
 from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
+from facechain.system.data_dir import PRIVATE_MODE, DataDir
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file
 from facechain.system.files.synced import make_folders
 

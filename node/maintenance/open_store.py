@@ -13,7 +13,6 @@ import lmdb
 from facechain.consensus.base.kv import Bucket
 from facechain.consensus.base.steps import Step
 from facechain.node.repair_advice import command_in
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import belongs_to_node
 from facechain.node.store.backup_marker import BackupState, read_marker
 from facechain.node.store.errors import StoreCorrupt, StoreSchema
@@ -23,6 +22,7 @@ from facechain.node.store.lmdb_file_check import DATA_NAME, check_file
 from facechain.node.store.lmdb_store import DATABASES_MAX, READERS_MAX
 from facechain.node.store.lmdb_transaction import LmdbReader
 from facechain.node.store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, Table
+from facechain.system.data_dir import DataDir
 from facechain.system.new_file_owner import creating_files
 
 from .errors import MaintenanceRefused

@@ -19,12 +19,12 @@ from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, ChainReader,
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
 from facechain.node.settings.config import load_config
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.interface import Reader, Store, Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import DataDir
 
 from .errors import MaintenanceRefused, damage_at
 from .lost_blocks import reading_store

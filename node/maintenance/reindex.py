@@ -30,7 +30,6 @@ from facechain.node.index.chain_index import (
     TIP_KEY,
 )
 from facechain.node.repair_advice import UNUSABLE_STORE
-from facechain.node.settings.data_dir import CATALOGUE_FILE, DataDir
 from facechain.node.store.errors import StoreCorrupt
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages
@@ -44,6 +43,7 @@ from facechain.node.store.meta_keys import (
     stored_number,
 )
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import CATALOGUE_FILE, DataDir
 
 from .errors import MaintenanceRefused
 from .lost_blocks import (

@@ -41,7 +41,6 @@ from facechain.node.index.chain_index import (
     write_index,
     write_rows,
 )
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, read_genesis, write_document
 from facechain.node.settings.quorum_advice import Concern
 from facechain.node.settings.run_as_data_dir_owner import access_to
@@ -61,6 +60,7 @@ from facechain.node.store.meta_keys import (
     stored_number,
 )
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import staged
 from facechain.system.files.synced import make_folders
 

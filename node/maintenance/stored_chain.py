@@ -14,10 +14,10 @@ from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.role_holders import producers_at
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.interface import Reader
 from facechain.node.store.meta_keys import GENESIS_KEY, NETWORK_KEY
 from facechain.node.store.schema import Table
+from facechain.system.data_dir import DataDir
 
 from .open_store import ReadOnlyStore, exclusive_access
 

@@ -15,7 +15,6 @@ from facechain.node.index.chain_index import TIP_KEY
 from facechain.node.index.pruned_body import PRUNED_ROWS_KEY
 from facechain.node.maintenance.backups.contents import inspect_backup, is_backup
 from facechain.node.maintenance.backups.lost_uploads import LostUploads
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import INTACT, NOTHING, StoreCorrupt
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_file, find_damage
@@ -30,6 +29,7 @@ from facechain.node.store.meta_keys import (
     WORK_PREFIX,
 )
 from facechain.node.store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
+from facechain.system.data_dir import DataDir
 
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error

@@ -22,8 +22,8 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.node.index.block_index import FORMAT, UPGRADED_FORMATS, IndexIncomplete, position_of
 from facechain.node.index.catalogue import Catalogue
 from facechain.node.index.chain_index import ChainReader
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import StoreError
+from facechain.system.data_dir import DataDir
 from facechain.system.files.temporary import temporary_folder
 
 from .errors import StoreDamage

@@ -17,7 +17,7 @@ from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
 from facechain.node.image_store.storage.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
 from facechain.node.maintenance.backups.non_store_files import image_store_of
 from facechain.node.repair_advice import LOST_FILES
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 from .progress import Progress, with_progress
 from .verify_report import Level, VerifyReport

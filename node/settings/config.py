@@ -25,10 +25,10 @@ from typing import Any, Final
 from facechain.consensus.base.exit_codes import CodedError, ExitCode, truncate
 from facechain.media.dataset.link import is_public_address
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.system.data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
 from facechain.system.files.bounded_read import read_bounded
 from facechain.system.users import real_uid
 
-from .data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
 from .text_files import read_toml, unreadable_byte
 from .value_types import (
     BUCKET,

@@ -27,7 +27,7 @@ from .run_as_data_dir_owner import User, owner_of
 from .text_files import read_toml
 
 if TYPE_CHECKING:
-    from .data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 _ROOT: Final = User(uid=0, gid=0)
 _SETTINGS_BYTES_MAX: Final = 2**20

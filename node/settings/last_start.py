@@ -20,7 +20,7 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.exit_codes import ReportedError
 
 if TYPE_CHECKING:
-    from .data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 VERSION: Final = 1
 

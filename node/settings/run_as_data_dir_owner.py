@@ -20,6 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from facechain.system.data_dir import DataDirError
 from facechain.system.new_file_owner import creating_for
 from facechain.system.users import (
     become,
@@ -32,8 +33,6 @@ from facechain.system.users import (
     set_owner,
     walk_open_folders,
 )
-
-from .data_dir import DataDirError
 
 Access = Callable[[], AbstractContextManager[object]]
 """The type of a function that returns a context manager, inside which the process accesses files as a given user."""

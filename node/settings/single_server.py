@@ -23,12 +23,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Command, Step
 from facechain.node.keys.keystore import Keystore, KeystoreError
+from facechain.system.data_dir import PRIVATE_MODE, DataDir, DataDirError
 from facechain.system.files.atomic_write import sync_folder, write_file
 from facechain.system.files.locks import FOLDER_FLAGS, acquire
 from facechain.system.files.synced import make_folders, sync_files
 
 from .config import SETTINGS, NodeConfig, SettingsError, render_config
-from .data_dir import PRIVATE_MODE, DataDir, DataDirError
 from .genesis_file import GenesisDocument, read_document, write_document
 
 ADMIN_KEY: Final = "admin"

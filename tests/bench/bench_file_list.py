@@ -27,7 +27,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.file_list import FileList, ListedFile, encode_list
 from facechain.node.settings.config import publishing_key
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 
 def attachment(number):

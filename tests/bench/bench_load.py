@@ -51,9 +51,9 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.owner_only_files import create_private_file
 from facechain.node.service import clock_ms
 from facechain.node.settings.config import NodeConfig
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS
+from facechain.system.data_dir import DataDir
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_batch, seed
 from support.node_processes import NodeProcess
 

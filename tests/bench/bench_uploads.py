@@ -19,8 +19,8 @@ import psutil
 from facechain.consensus.base.hashing import sha256
 from facechain.node.image_store.storage.hashed_files import HashedFiles
 from facechain.node.image_store.storage.uploaded import UploadedFiles
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.system.data_dir import DataDir
 from support.chain import make_genesis
 from support.node_processes import NodeProcess
 

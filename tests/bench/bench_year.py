@@ -33,7 +33,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import sign_statement
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance.open_store import ReadOnlyStore
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.chain import ADMIN
 from support.deadline import wait_until
 from support.every_route import NOT_FOUND, every_get

@@ -23,9 +23,9 @@ from facechain.consensus.payloads import Stage
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
+from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis
 from support.producer_rounds import RoundTemplate, write_rounds

@@ -25,7 +25,7 @@ from facechain.client.witnessing.vote_file import VoteFile
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.node.maintenance.stored_chain import stored_chain
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.files.synced import SYNCED_SINGLY_MAX
 from facechain.system.files.temporary import is_temporary
 from fault.power_disks import Disk, system

@@ -32,12 +32,12 @@ from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement,
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
 from facechain.node.wire import messages as wire
 from facechain.node.wire.limits import MAX_EQUIVOCATORS
+from facechain.system.data_dir import DataDir
 from hostile.attacker import GONE, Answer, Identity, Peer, cause_of
 from support.chain import (
     ADMIN,

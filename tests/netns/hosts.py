@@ -24,9 +24,9 @@ from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.base.responses import NodeStatus
 from facechain.consensus.base.signing import NodeKey
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import connect
+from facechain.system.data_dir import DataDir
 from netns.namespaces import Host
 
 PEER_PORT: Final = 7440

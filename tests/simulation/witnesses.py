@@ -22,7 +22,7 @@ from facechain.node.api.views.checkpoints import checkpoints_view, other_votes_v
 from facechain.node.api.views.node_status import live_status
 from facechain.node.api.views.statements import MempoolStatus, statement_view
 from facechain.node.index.stale_statements import StaleStatements
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 
 class SimClient:

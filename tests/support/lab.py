@@ -11,9 +11,9 @@ from pathlib import Path
 from facechain.cli.main import run
 from facechain.client.witnessing.vote_file import VoteFile
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
+from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, make_genesis
 from support.commands import output

@@ -10,8 +10,8 @@ from facechain.consensus.params import Retarget
 from facechain.consensus.upgrade import SECOND_VERSION
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.system.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER, make_genesis
 from support.marking import signer_files
 from support.node_processes import NodeProcess, WarmNodeProcess

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.trust.fetched_batches import BatchSource
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .auditor import Auditor
 

@@ -12,7 +12,7 @@ from facechain.client.base.errors import CheckFailedError, NotFoundError, Refuse
 from facechain.client.base.file_errors import reading_input
 from facechain.client.base.hash_parsing import read_digest
 from facechain.consensus.base.short_repr import short_repr
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 from .absence_proof import fetch_absence, judge_absence_file
 from .audit import Result, audit_proof, portable_proof

@@ -24,7 +24,7 @@ from facechain.client.base.errors import UsageError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.base.node_requests import COMMAND_PATIENCE_SECONDS
 from facechain.media.dataset.link import BatchLink
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 from .fetched_batches import BatchSource, FetchedBatches
 from .trust_store import TrustStore, read_network

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.role_and_header_files import RoleFile, RoleVerdict
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .trust_store import TrustStore
 

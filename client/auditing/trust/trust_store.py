@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError, UsageError
 from facechain.client.base.hash_parsing import read_digest
-from facechain.node.settings.data_dir import known_network
+from facechain.node.settings.known_network import known_network
 from facechain.system.files.atomic_write import write_durably
 
 from .untrusted_chain import HeaderFromFuture
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.revocation import Reason
     from facechain.consensus.params import Genesis
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .node_checkpoints import NodeCheckpoints
 

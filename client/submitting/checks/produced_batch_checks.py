@@ -23,7 +23,7 @@ from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, mod
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 from .daily_quota import ASK_SECONDS
 

@@ -22,7 +22,7 @@ from .store import Outbox
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.image_records import Records
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
     from .store import Draft
 

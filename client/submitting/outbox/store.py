@@ -63,7 +63,7 @@ from facechain.system.files.temporary import is_temporary, temporary_folder
 if TYPE_CHECKING:
     from facechain.client.batch.provenance_stages import StageDraft
     from facechain.media.dataset.attachments import RecordedFile
-    from facechain.node.settings.data_dir import DataDir
+    from facechain.system.data_dir import DataDir
 
 FORMAT: Final = "facechain-outbox-1"
 FOLDER: Final = "outbox"

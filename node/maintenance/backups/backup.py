@@ -29,13 +29,13 @@ from facechain.node.maintenance.open_store import ReadOnlyStore, require_store
 from facechain.node.maintenance.progress import Progress, silent
 from facechain.node.maintenance.replace_data_file import require_disk_space, sync_file
 from facechain.node.repair_advice import Notice, restore_store
-from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to, current_access
 from facechain.node.store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
 from facechain.node.store.errors import INTACT, NOTHING
 from facechain.node.store.instance_lock import LOCK_NAME, InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import PRIVATE_MODE, DataDir
 from facechain.system.files.atomic_write import sync_folder, write_file
 from facechain.system.files.synced import make_folders
 from facechain.system.files.temporary import is_temporary

@@ -26,7 +26,6 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.files.image_finder import join_names
 from facechain.node.maintenance.errors import StoreDamage
 from facechain.node.maintenance.progress import Progress, silent, with_progress
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.backup_marker import (
     FORMAT,
     MARKER_NAME,
@@ -37,6 +36,7 @@ from facechain.node.store.backup_marker import (
 )
 from facechain.node.store.errors import INTACT
 from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import staged
 
 from .non_store_files import CONTENTS_NAME, ITEMS, SECRET_ITEMS, files_in

@@ -18,8 +18,8 @@ from typing import Self
 from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
 from facechain.node.image_store.storage.attached_files import has_hash
 from facechain.node.index.erasure_requests import ErasureIndex
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.run_as_data_dir_owner import access_to
+from facechain.system.data_dir import DataDir
 from facechain.system.files.synced import sync_files, sync_tree
 
 from .loss_plan import TIMER_BACKUPS

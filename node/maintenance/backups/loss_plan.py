@@ -15,12 +15,12 @@ from facechain.node.chain.final_block import LostBlock
 from facechain.node.index.block_store import operator_refusals
 from facechain.node.maintenance.lost_blocks import UNREADABLE, heights_missing, reading_store, record_of
 from facechain.node.repair_advice import Notice, lost_blocks
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.run_as_data_dir_owner import access_to
 from facechain.node.settings.shipped_units import SERVICE_BACKUPS
 from facechain.node.store.interface import Reader
 from facechain.node.store.meta_keys import CHECKPOINT_KEY, NETWORK_KEY, stored_number
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import DataDir
 
 from .contents import is_backup_of
 

@@ -9,7 +9,7 @@ from typing import Self
 
 from facechain.consensus.base.steps import Plan, Step
 from facechain.node.repair_advice import DOCTOR, PUT_BACK, PUT_LIST_BACK, restore_uploads
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 
 from .uploads import UnreadableListError, has_file_list, is_list_replaced, missed_among, missing_uploads
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from facechain.node.keys.keystore import SUFFIX
 from facechain.node.settings.config import SETTINGS, SettingsError, load_config
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import write_file
 
 from .non_store_files import items_of

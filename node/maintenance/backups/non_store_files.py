@@ -24,9 +24,9 @@ from facechain.node.image_store.storage.damaged_uploads import DamagedUploads
 from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.maintenance.open_store import check_mounted
 from facechain.node.mining import recent_peers
-from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
 from facechain.node.settings.run_as_data_dir_owner import Access
 from facechain.node.wire.tls import CERTIFICATE_FILE
+from facechain.system.data_dir import PRIVATE_MODE, DataDir
 from facechain.system.file_access import unless_refused
 from facechain.system.files.atomic_write import Durability, staged, sync_folder, write_file
 from facechain.system.files.cut_short import is_cut_short

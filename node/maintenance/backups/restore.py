@@ -35,12 +35,12 @@ from facechain.node.maintenance.progress import Progress, silent
 from facechain.node.maintenance.replace_data_file import new_file
 from facechain.node.maintenance.stored_chain import stored_chain
 from facechain.node.repair_advice import Notice, command_in
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.settings.run_as_data_dir_owner import Access, access_to
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_behind
 from facechain.node.store.instance_lock import InstanceLock
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages
+from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import sync_folder, write_file
 
 from .backup import Backup, check_copy

@@ -15,8 +15,8 @@ from facechain.consensus.base.steps import Step
 from facechain.node.keys.keystore import SUFFIX, inspect_key_file
 from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.repair_advice import Notice, command_in
-from facechain.node.settings.data_dir import KEY_FILE, DataDir
 from facechain.node.wire.tls import CERTIFICATE_FILE
+from facechain.system.data_dir import KEY_FILE, DataDir
 
 from .non_store_files import SECRET_ITEMS, files_in, has_files
 

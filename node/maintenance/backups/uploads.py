@@ -29,7 +29,7 @@ from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.maintenance.open_store import ReadOnlyStore
 from facechain.node.proofs.file_serving_status import FileStates
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.errors import FileRejected
 
 _PATH: Final = re.compile(

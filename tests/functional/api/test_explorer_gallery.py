@@ -13,7 +13,7 @@ from facechain.consensus.payloads import Retract
 from facechain.node.explorer.gallery_data import rank_by_typicality
 from facechain.node.explorer.thumbnails import SIDE_PIXELS, make_thumbnail
 from facechain.node.image_store.storage.combined_store import ImageFolders
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.api import register, serve, write_objects
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis, seed

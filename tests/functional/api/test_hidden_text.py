@@ -27,7 +27,7 @@ from facechain.node.image_store.due.unservable_files import WithheldFiles
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import HiddenImages, HiddenStatements, hide_statement
 from facechain.node.maintenance import prune
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.api import Served, serve, write_objects
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_stage, seed
 from support.lone_node import LoneNode

@@ -23,7 +23,7 @@ from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.reinstatement import Target
 from facechain.media.dataset.link import BatchLink
-from facechain.node.settings.data_dir import DataDir, default_data_dir
+from facechain.system.data_dir import DataDir, default_data_dir
 from support.chain import ADMIN, SUBMITTER
 from support.forks import GENESIS, NETWORK, Reader, Servers
 from support.pictures import describe, make_picture, picture_batch

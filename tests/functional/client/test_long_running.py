@@ -15,7 +15,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.client import NodeClient, read_key
 from facechain.node.keys.keystore import write_key_file
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.deadline import wait_until
 from support.node_processes import WarmNodeProcess
 from support.pictures import make_picture

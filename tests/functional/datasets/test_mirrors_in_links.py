@@ -18,8 +18,8 @@ from facechain.client import AsyncNodeClient, NodeApi, NodeClient, UnreachableEr
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.base.transport import HttpTransport
 from facechain.consensus.base.hashing import sha256
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
+from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.chain import make_genesis
 from support.commands import output

@@ -19,7 +19,7 @@ from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.doctor_checks import examine_uploads
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.files.s3_folders import S3Client, location_of
 from support import buckets
 from support.buckets import ONE, THREE, TWO, fetch, key, settle, stored

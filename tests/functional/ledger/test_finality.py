@@ -17,7 +17,7 @@ from facechain.client.submitting.statement_signing import Author
 from facechain.client.witnessing import witness
 from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.api.base.node_interface import PeerInfo
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.deadline import wait_until
 from support.governance import ALICE, BOB, LAB, governance
 from support.submitting import images

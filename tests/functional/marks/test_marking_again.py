@@ -17,7 +17,7 @@ from facechain.media.marks.manifest_parser import REGISTRATION
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark import read
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.marking import chain, signer_files

@@ -17,7 +17,7 @@ from facechain.media.marks.facts.reader import read_manifest_facts
 from facechain.media.verdict.signed_result import InvalidResultError, verify_result
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.image_store.storage.comparison_thumbnails import References
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.answers import check_answer, page_of, request
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output

@@ -10,7 +10,7 @@ import pytest
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from facechain.system.file_access import sync_file_system
 from support.commands import output
 from support.folder_trees import read_tree, write_tree

@@ -16,7 +16,7 @@ from facechain.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.commands import output
 from support.pictures import make_picture

@@ -30,10 +30,10 @@ from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.lost_blocks import reading_store, record_of
 from facechain.node.mining import catch_up
 from facechain.node.mining.recent_peers import RecentPeers
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key
+from facechain.system.data_dir import DataDir
 from support.chain import ADMIN, PRODUCER, keys, make_genesis
 from support.commands import failure, output
 from support.lab import GENESIS, Lab, follow

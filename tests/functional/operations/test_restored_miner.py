@@ -11,9 +11,9 @@ from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.backups.restore import restore
 from facechain.node.maintenance.doctor_status_checks import examine_status
 from facechain.node.mining import catch_up
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME
+from facechain.system.data_dir import DataDir
 from support.chain import PRODUCER, ChainBuilder, make_genesis
 from support.live import live_node
 

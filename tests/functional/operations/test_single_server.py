@@ -20,9 +20,9 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.base import events
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.config import load_config
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.store.instance_lock import InstanceLock
+from facechain.system.data_dir import DataDir
 from support.commands import failure, output
 from support.deadline import wait_until
 from support.node_processes import WarmNodeProcess, error_line, run_command

@@ -27,7 +27,7 @@ from facechain.consensus.payloads import Retract
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.commands import failure, output
 from support.onnx_generators import write_portraits

@@ -20,8 +20,8 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.node.api.auth.named_tokens import Scope, Tokens
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
 from support.commands import output

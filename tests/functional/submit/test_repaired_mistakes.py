@@ -12,7 +12,7 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.client.base.node_requests import NodeRefused
 from facechain.node.image_store.storage.operator_hidden import HiddenImages
 from facechain.node.keys.keystore import Keystore
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.folder_trees import download_zip, image, read_tree, write_tree, zipped

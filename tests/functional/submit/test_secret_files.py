@@ -29,7 +29,7 @@ from facechain.media.anonymization.review.decisions import encode_decisions
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.faces.crop_geometry_and_attributes import MARGIN, SIDE
 from facechain.node.api.auth.token_file import load_or_create_token
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.commands import failure
 from support.faces import made_faces
 from support.folder_trees import image, read_tree, write_tree, zipped

@@ -19,9 +19,9 @@ from facechain.node.image_store.exchange import on_demand, upkeep
 from facechain.node.image_store.exchange.sets import mirror
 from facechain.node.mining import catch_up
 from facechain.node.peers import dialer
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from facechain.node.wire.length_prefixed_files import split_objects
+from facechain.system.data_dir import DataDir
 from histories.world.clocks import NodeLoop, node_on
 from histories.world.hidden import Hidden
 from support.chain import solve

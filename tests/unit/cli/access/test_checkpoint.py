@@ -9,7 +9,7 @@ import pytest
 from facechain.cli.access.checkpoint import MARGIN_BLOCKS
 from facechain.cli.main import run
 from facechain.client.witnessing.vote_file import Vote, VoteFile
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.commands import failure, output
 

@@ -7,7 +7,7 @@ import pytest
 from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.api.handlers import read_handlers
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.chain import ChainBuilder
 from support.commands import failure, output
 

@@ -15,7 +15,7 @@ from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
 from facechain.node.keys import pkcs8
 from facechain.node.keys.keystore import KeyRefused, Keystore
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.commands import failure, output
 
 KEY = LedgerKey.from_seed(bytes(range(32)))

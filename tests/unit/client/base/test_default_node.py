@@ -7,8 +7,8 @@ import pytest
 
 from facechain.client.base.default_node import address_and_data_dir
 from facechain.client.base.node_url import DEFAULT_API
-from facechain.node.settings.data_dir import DataDir, default_data_dir
 from facechain.node.settings.last_start import note_start
+from facechain.system.data_dir import DataDir, default_data_dir
 
 OWN = "http://127.0.0.1:7451"
 

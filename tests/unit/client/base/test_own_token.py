@@ -4,8 +4,8 @@ import pytest
 
 from facechain.client.base.node_requests import is_read
 from facechain.node.api.routes import ROUTES, Access
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import is_own_api, note_start
+from facechain.system.data_dir import DataDir
 
 
 def test_client_and_node_agree_on_which_requests_only_read():

@@ -6,8 +6,8 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.settings.config import load_config
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.backup_marker import BackupMarker, BackupState, write_marker
+from facechain.system.data_dir import DataDir
 from support.commands import failure, output
 from support.stored_chain import fill_store
 

@@ -22,12 +22,12 @@ from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWrit
 from facechain.node.maintenance.stats import read_stats
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.mempool import DurableMempool
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.errors import StoreLocked
 from facechain.node.store.interface import Writer
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import BASE_KEY
 from facechain.node.store.schema import Table
+from facechain.system.data_dir import DataDir
 from support.stored_chain import NOW_MS, StoredChain, busy_block, fill_store, stored_rows
 
 

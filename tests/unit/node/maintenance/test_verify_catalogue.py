@@ -13,8 +13,8 @@ from facechain.node.maintenance.open_store import ReadOnlyStore
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.maintenance.verify import Level, verify_data_dir
 from facechain.node.maintenance.verify_catalogue import CatalogueDamage
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.lmdb_store import LmdbStore
+from facechain.system.data_dir import DataDir
 from support.stored_chain import fill_store
 
 pytestmark = pytest.mark.slow

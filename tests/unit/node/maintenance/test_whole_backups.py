@@ -18,10 +18,10 @@ from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.maintenance.reindex import reindex
 from facechain.node.maintenance.rollback import roll_back
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.backup_marker import BackupUnusable
 from facechain.node.store.errors import StoreLocked
 from facechain.node.store.lmdb_store import LmdbStore
+from facechain.system.data_dir import DataDir
 from support.commands import failure, output
 from support.stored_chain import fill_store
 

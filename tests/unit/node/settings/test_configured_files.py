@@ -8,9 +8,9 @@ import pytest
 
 from facechain.client.base.api_tokens import client_for
 from facechain.node.settings.configured_files import ConfiguredFiles
-from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.last_start import note_start
 from facechain.system import other_users_files
+from facechain.system.data_dir import DataDir
 from facechain.system.users import become
 
 OWN, OTHER = "http://127.0.0.1:8000", "http://127.0.0.1:8001"

@@ -10,8 +10,8 @@ from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.node_key import open_node_key
 from facechain.node.keys.owner_only_files import UnsafePermissions, read_private_file
-from facechain.node.settings.data_dir import DataDir, DataDirError
 from facechain.node.wire.tls import open_identity
+from facechain.system.data_dir import DataDir, DataDirError
 
 
 def open_all(layout: DataDir) -> None:

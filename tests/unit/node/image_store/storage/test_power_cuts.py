@@ -16,7 +16,7 @@ from facechain.node.image_store.storage.hashed_files import HashedFiles
 from facechain.node.image_store.storage.operator_hidden import hide_statement
 from facechain.node.image_store.storage.upload_list import Location
 from facechain.node.maintenance.doctor_image_checks import examine_image_files
-from facechain.node.settings.data_dir import DataDir
+from facechain.system.data_dir import DataDir
 from support.lab import follow
 from support.pictures import make_picture
 from support.sync_log import SyncLog

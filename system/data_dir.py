@@ -15,6 +15,7 @@ from facechain.consensus.base.exit_codes import CodedError
 from facechain.system.files.permissions import how_to_close
 
 APPLICATION: Final = "facechain"
+DATA_DIR_VARIABLE: Final = "FACECHAIN_DATA_DIR"
 PRIVATE_MODE: Final = 0o700
 CATALOGUE_FILE: Final = "catalogue.sqlite"
 CHAIN_FILE: Final = "chain.pem"
@@ -37,7 +38,7 @@ class DataDirError(CodedError):
 
 def default_data_dir() -> Path:
     """Return the platform's default data directory for this user (`~/.local/share/facechain` on Linux)."""
-    import platformdirs  # noqa: PLC0415 - 20 ms that most commands need not pay
+    import platformdirs
 
     return platformdirs.user_data_path(APPLICATION, appauthor=False).absolute()
 
@@ -189,7 +190,7 @@ class DataDir:
 
     def open_secrets(self) -> list[Path]:
         """Return the paths of the keys, tokens and folders that other users can access. A node refuses to use those."""
-        from facechain.system.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
+        from facechain.system.files.permissions import is_private
 
         paths = (path for pattern in _SECRETS for path in sorted(self.root.glob(pattern)) if path.exists())
         return [path for path in paths if not is_private(path, path.stat())]
@@ -201,8 +202,8 @@ class DataDir:
             DataDirError: a folder cannot be created or written, or other users can access the keys or the
                 store. The error then names all secrets that are open.
         """
-        from facechain.system.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
-        from facechain.system.files.synced import make_folders  # noqa: PLC0415 - as above
+        from facechain.system.files.permissions import describe_open, make_private
+        from facechain.system.files.synced import make_folders
 
         for folder in (self.root, self.store, self.keys):
             try:
@@ -220,13 +221,3 @@ class DataDir:
         if not os.access(self.root, os.W_OK | os.X_OK):
             raise DataDirError(f"this user cannot write to {self.root}", advice="choose another --data-dir")
         return self
-
-
-def known_network(data_dir: DataDir) -> bytes | None:
-    """Return the network id from the data directory's genesis file, or None if there is no such file."""
-    from .genesis_file import read_genesis  # noqa: PLC0415 - every command loads this module, and few need a genesis
-
-    try:
-        return read_genesis(data_dir.genesis_file).network_id
-    except FileNotFoundError:
-        return None

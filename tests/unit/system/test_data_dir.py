@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.node.settings.data_dir import DataDir, DataDirError, default_data_dir
+from facechain.system.data_dir import DataDir, DataDirError, default_data_dir
 
 
 def mode(path: Path) -> int:
