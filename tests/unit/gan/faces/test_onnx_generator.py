@@ -281,7 +281,7 @@ def test_a_portrait_run_is_used_through_its_onnx_file_and_only_its_own_stages_co
     about = json.dumps({"config": {"generator": {"family": "portrait"}}})
     save_file({"w": np.zeros(1)}, tmp_path / "generator.safetensors", metadata={"facechain": about})
     assert str(path) in refusal(tmp_path / "generator.safetensors")
-    for artifact, name in ((file_digest(path), "mine"), (bytes(32), "generator")):
+    for artifact, name in ((file_digest(path), "mine"), (bytes(32), "unnamed model")):
         write_stages(tmp_path, [make_record(StageType.TRAINING, "mine", {}, source=None, artifact=artifact)])
         loaded, (training,) = open_any_generator(tmp_path)
         assert (loaded.path, training.name, training.artifact) == (path, name, loaded.digest)

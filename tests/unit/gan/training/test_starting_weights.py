@@ -11,7 +11,7 @@ from facechain.gan.model.config import TrainingConfig
 from facechain.gan.model.presets import PPSA_PLUS, TINY
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.dp.adjust_config import private_recipe
-from facechain.gan.training.starting_weights import EMBEDDED, StartingWeights, open_start
+from facechain.gan.training.starting_weights import StartingWeights, open_start
 from facechain.gan.training.step import Trainer
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces
@@ -66,11 +66,11 @@ def test_several_generators_give_their_mean(cpu: Device, run_folder: Path, tmp_p
     hashes = [sha256((folder / "generator.safetensors").read_bytes()) for folder in (run_folder, tmp_path)]
     assert dict(training.details)["start_parts"] == " ".join(found.hexdigest() for found in hashes)
     with pytest.raises(ConfigError, match="cannot average"):
-        open_start(str(run_folder), EMBEDDED)
+        open_start(str(run_folder), "celeba-32")
 
 
 def test_the_embedded_generator_can_be_trained_further(cpu: Device) -> None:
-    start = open_start(EMBEDDED)
+    start = open_start("celeba-32")
     start.check(from_weights(start, PPSA_PLUS))
     with pytest.raises(ConfigError, match="cannot start from this generator"):
         start.check(from_weights(start))
