@@ -1,4 +1,4 @@
-"""`facechain report` writes an HTML page about a training run.
+"""`facechain report` writes an HTML page about a training run or a batch.
 
 The page reproduces the tables and figures of the PPSA-GAN paper, which this project implements.
 """
@@ -36,11 +36,12 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
     epilog=examples(
         "facechain report run/ --out report.html",
         "facechain report celeba-32",
+        "facechain report batch/",
         "facechain report run/ --evaluation measured/ --batch batch/ --receipt receipt.json --out report.html",
         "facechain report run/ --faces faces.zip --ablation ablation/ --mining-blocks 256 --out report.html",
     )
 )
-@click.argument("run", type=PathType(file_okay=False))
+@click.argument("run", type=PathType(file_okay=False), required=False)
 @file_option("--out", help="HTML file to write. [default: report.html, unless that exists]")
 @folder_option(
     "--evaluation", exists=True, help="Output folder of 'evaluate --out'. [default: the run folder]"
@@ -73,7 +74,7 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
 @json_option
 def report(
     *,
-    run: Path,
+    run: Path | None,
     out: Path | None,
     evaluation: Path | None,
     batch: Path | None,
@@ -84,17 +85,18 @@ def report(
     watts: float,
     as_json: bool,
 ) -> None:
-    """Write a page with the paper's tables and figures for a run.
+    """Write a page with the paper's tables and figures for a run or a batch.
 
-    RUN is a run folder, or celeba-32 for the built-in generator. The result is one self-contained HTML file.
+    RUN is a run folder, or celeba-32 for the built-in generator. It can also be any batch folder from `produce`,
+    and the page then leaves out the parts that need a training run. The result is one self-contained HTML file.
     For anything that was not measured, the page shows the command that measures it.
     """
-    from facechain.gan.report.collect import Sources, find_run, gather
+    from facechain.gan.report.collect import Sources, find_subject, gather
     from facechain.gan.report.missing_parts import first_command_of
     from facechain.gan.report.page import render
     from facechain.system.files.atomic_write import write_atomically
 
-    run = find_run(run)
+    run, batch = find_subject(run, batch)
     if out is None and DEFAULT_OUT.exists():
         raise UsageError(
             f"{DEFAULT_OUT} already exists",
@@ -107,7 +109,7 @@ def report(
         batch=batch,
         receipt=receipt,
         ablation=ablation,
-        real=None if faces is None else _held_out_faces(run, faces),
+        real=None if faces is None or run is None else _held_out_faces(run, faces),
         mined=mine_blocks(mining_blocks) if mining_blocks else None,
         watts=watts,
         faces=faces,

@@ -164,6 +164,12 @@ def _part_of(place: int, parts: Sequence[SubmittedPart]) -> SubmittedPart | None
     return None
 
 
+def has_images(folder: Path) -> bool:
+    """Return whether a batch folder still has its images."""
+    records = read_records(folder)
+    return len(records) > 0 and (folder / IMAGES / image_name(records[0].generator_index)).is_file()
+
+
 def _image(folder: Path, record: Record) -> Pixels:
     data = read_bounded(folder / IMAGES / image_name(record.generator_index), MAX_OBJECT_BYTES)
     with Image.open(io.BytesIO(data), formats=("PNG",)) as image:

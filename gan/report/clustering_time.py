@@ -20,12 +20,13 @@ from .batch_sections import read_images
 
 IMAGES_MAX: Final = 20_000
 """Maximum number of images that are clustered to time the clustering. Decoding them is the slower part."""
+WARM_UP_IMAGES: Final = 256
 SEED: Final = hashlib.sha256(b"facechain/report/clustering").digest()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusteringTime:
-    """The time that clustering took, excluding the decoding and shrinking of the images."""
+    """The time that clustering took, excluding start-up and the decoding and shrinking of the images."""
 
     images: int
     clusters: int
@@ -50,6 +51,8 @@ def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
         components=int(details["components"]),
         backend=KMeansBackend(details["backend"]),
     )
+    # The first call loads libraries and starts threads, which takes far longer than clustering a small batch.
+    cluster_images(images[: max(WARM_UP_IMAGES, clusters)], options=options, seed=SEED)
     started, processor = time.perf_counter(), time.process_time()
     cluster_images(images, options=options, seed=SEED)
     return ClusteringTime(

@@ -36,7 +36,7 @@ from facechain.gan.training.train_generator import (
     read_stats,
 )
 from facechain.gan.training.training_data import TrainingData
-from facechain.media.built_in_generators import CELEBA_32
+from facechain.media.built_in_generators import CELEBA_32, PORTRAITS, is_provable
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import (
     BATCH_FILE,
@@ -50,8 +50,10 @@ from facechain.media.dataset.layout import (
 from .batch_sections import (
     SubmittedPart,
     expressions,
+    has_images,
     placed_parts,
     provenance_rows,
+    read_images,
     read_records,
     registered_sheet,
 )
@@ -61,20 +63,21 @@ from .missing_parts import ReportAdvice
 from .paper_figure_checklist import PARTS
 from .run_commands import RunCommands
 from .same_generator_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
-from .tables import measures_of
+from .tables import has_inception_scores
 
 ABLATION_FILE = "ablation.json"
 REAL_FACES = 64
 """Number of held-out faces that are shown next to the generated samples, in a grid of the same size."""
 REAL_COLUMNS = 8
 SAMPLES_CAPTION = "64 faces from the averaged generator, not hand-picked"
+_WHAT_TO_NAME = f"specify the --out folder of `facechain train` or `facechain produce`, or {CELEBA_32.name}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sources:
-    """The inputs of a report. Only `run` is required."""
+    """The inputs of a report. It needs a `run`, a `batch` or both."""
 
-    run: Path
+    run: Path | None = None
     evaluation: Path | None = None
     """The folder that `facechain evaluate --out` wrote. With None, the run folder is used."""
     batch: Path | None = None
@@ -97,7 +100,7 @@ class Sources:
 
         That folder has the generator's provenance records, but not the files of its training run.
         """
-        return self.run.resolve() == ASSETS.resolve()
+        return self.run is not None and self.run.resolve() == ASSETS.resolve()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,6 +153,8 @@ class ReportData:
     """What the report lacks, in the order in which to add it. Each is a `Step` with the commands that do so."""
     how: Mapping[str, str] = field(default_factory=lambda: PARTS)
     """The advice on how to get each optional part of the page."""
+    has_run: bool = True
+    """False for a report on a batch alone, whose name is then in `run`."""
 
     def stage(self, kind: StageType) -> StageRecord | None:
         """Return the last provenance record of one type of step, such as training, or None if there is none."""
@@ -183,14 +188,16 @@ def gather(sources: Sources) -> ReportData:
     """
     run, batch = sources.run, sources.batch
     _check_folders(sources)
+    if run is None:
+        return _gather_batch(sources)
     folder = evaluation_folder(sources.evaluation or run)
     document = read_document(folder / REPORT_FILE)
     described = None if batch is None else read_batch_file(batch / BATCH_FILE, ReportError)
     batch_json = None if described is None else described.content
     made = () if described is None else tuple(map(StageRecord.from_json, described.stages))
-    stages = _stages(sources, document, made)
+    stages = _stages(sources, run, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
-    stats, advice = read_stats(run), _advice(sources)
+    stats, advice = read_stats(run), _advice(sources, run)
     return ReportData(
         run=CELEBA_32.name if sources.is_built_in else run.resolve().name,
         config=read_document(run / CONFIG_FILE),
@@ -206,37 +213,82 @@ def gather(sources: Sources) -> ReportData:
         anchored=anchored,
         parts=parts,
         trail=provenance_rows(batch, parts, stages, anchored) if batch is not None else (),
-        pictures=_pictures(sources, folder, parts),
+        pictures=_pictures(sources, _run_pictures(run, folder), parts),
         missing=tuple(_missing(advice, document, batch_json, stages, anchored, has_stats=bool(stats))),
         how=advice.by_part(),
     )
 
 
-def find_run(name: Path) -> Path:
-    """Return the folder that a report is about: a run folder, or else the package's folder for `celeba-32`.
-
-    Raises:
-        ReportError: there is no such folder.
-    """
-    if name.is_dir():
-        return name
-    if str(name) == CELEBA_32.name:
-        return ASSETS
-    raise ReportError(
-        f"run folder not found: {name}",
-        advice=f"specify the --out folder of `facechain train`, or {CELEBA_32.name}",
+def _gather_batch(sources: Sources) -> ReportData:
+    if (batch := sources.batch) is None:
+        raise ReportError("a report needs a run or a batch", advice=_WHAT_TO_NAME)
+    if sources.evaluation or sources.ablation or sources.faces:
+        raise ReportError(
+            "--evaluation, --ablation and --faces need a training run",
+            advice="name the run folder, or leave them out",
+        )
+    described = read_batch_file(batch / BATCH_FILE, ReportError)
+    made = tuple(map(StageRecord.from_json, described.stages))
+    stages, (anchored, parts) = tuple(without_plain_digests(made)), _receipt(sources.receipt, batch, made)
+    options = {"batch": batch, "receipt": sources.receipt, "out": sources.out}
+    advice = ReportAdvice(commands=RunCommands(generator=str(batch)), options=options)
+    return ReportData(
+        run=batch.resolve().name,
+        has_run=False,
+        config=None,
+        dataset=None,
+        cost=None,
+        evaluation=None,
+        batch=described.content,
+        ablation=None,
+        expressions=expressions(batch),
+        mined=sources.mined,
+        clustered=_clustered(batch, stages),
+        stages=stages,
+        anchored=anchored,
+        parts=parts,
+        trail=provenance_rows(batch, parts, stages, anchored),
+        pictures=_pictures(sources, {}, parts),
+        missing=() if parts else (Step("the ledger's receipt: ", advice.receipt()),),
+        how=advice.by_part_of_batch(),
     )
 
 
-def _advice(sources: Sources) -> ReportAdvice:
+def find_subject(name: Path | None, batch: Path | None) -> tuple[Path | None, Path | None]:
+    """Return the run folder and the batch that a report is about. `name` is a run, a batch or a built-in generator.
+
+    Raises:
+        ReportError: there is no such folder, or `batch` is not the one that `name` means.
+    """
+    if name is None:
+        return None, batch
+    if (name / BATCH_FILE).is_file() and (batch is None or batch.resolve() == name.resolve()):
+        return None, name
+    if name.is_dir():
+        return name, batch
+    if str(name) == CELEBA_32.name:
+        return ASSETS, batch
+    if str(name) != PORTRAITS.name:
+        raise ReportError(f"run folder not found: {name}", advice=_WHAT_TO_NAME)
+    if batch is None:
+        raise ReportError(
+            f"{name} has no training run to report on", advice="add --batch with a batch of its portraits"
+        )
+    stages = map(StageRecord.from_json, read_batch_file(batch / BATCH_FILE, ReportError).stages)
+    if not any(item.stage_type is StageType.TRAINING and is_provable(item.artifact.hex()) for item in stages):
+        raise ReportError(f"{batch} was not made by {name}", advice="name only the batch")
+    return None, batch
+
+
+def _advice(sources: Sources, run: Path) -> ReportAdvice:
     commands = RunCommands(
-        generator=CELEBA_32.name if sources.is_built_in else sources.run,
+        generator=CELEBA_32.name if sources.is_built_in else run,
         data=sources.faces,
-        is_private=TrainingData.of(load_generator(sources.run / GENERATOR_FILE)).is_private,
+        is_private=TrainingData.of(load_generator(run / GENERATOR_FILE)).is_private,
     )
     names = ("evaluation", "batch", "receipt", "ablation", "faces", "out")
     options = {name: getattr(sources, name) for name in names}
-    dataset = read_document(run_folder(sources.run / GENERATOR_FILE) / DATASET_FILE)
+    dataset = read_document(run_folder(run / GENERATOR_FILE) / DATASET_FILE)
     return ReportAdvice(commands=commands, options=options, dataset=dataset or {})
 
 
@@ -250,8 +302,7 @@ def _missing(
     has_stats: bool,
 ) -> list[str]:
     has_privacy = any(record.stage_type is StageType.PRIVACY for record in stages)
-    has_inception = any(item["name"].startswith(("fid", "fd_inception")) for item in measures_of(document))
-    needs_inception = advice.commands.generator == CELEBA_32.name and not has_inception
+    needs_inception = advice.commands.generator == CELEBA_32.name and not has_inception_scores(document)
     parts = (
         (document, "the evaluation", advice.evaluation()),
         (
@@ -269,7 +320,8 @@ def _missing(
 
 def _clustered(batch: Path, stages: Sequence[StageRecord]) -> ClusteringTime | None:
     records = [record for record in stages if record.stage_type is StageType.CLUSTERING]
-    return time_clustering(batch, records[-1]) if records else None
+    is_clustered = bool(records) and "backend" in dict(records[-1].details)
+    return time_clustering(batch, records[-1]) if is_clustered and has_images(batch) else None
 
 
 def _check_folders(sources: Sources) -> None:
@@ -281,24 +333,23 @@ def _check_folders(sources: Sources) -> None:
     )
     for name, folder, file in wanted:
         if folder is not None and not (folder / file).is_file():
-            raise ReportError(f"{folder} is not a valid {name} folder: it has no {file}")
+            advice = "to report on a batch without its run, name only the batch" if name == "run" else ""
+            raise ReportError(f"{folder} is not a valid {name} folder: it has no {file}", advice=advice)
 
 
 def _stages(
-    sources: Sources, document: Mapping[str, Any] | None, made: tuple[StageRecord, ...]
+    sources: Sources, run: Path, document: Mapping[str, Any] | None, made: tuple[StageRecord, ...]
 ) -> tuple[StageRecord, ...]:
     """Merge the provenance records of the run, its evaluation and its batch, leaving out duplicates.
 
     `document` is the evaluation's JSON, and `made` has the batch's records. All must belong to the run's
     generator.
     """
-    generator = generator_hash(sources.run)
-    kept = with_measurements(
-        load_generator(sources.run / GENERATOR_FILE), read_stages(sources.run / STAGE_FILE)
-    )
-    folder = evaluation_folder(sources.evaluation or sources.run)
+    generator = generator_hash(run)
+    kept = with_measurements(load_generator(run / GENERATOR_FILE), read_stages(run / STAGE_FILE))
+    folder = evaluation_folder(sources.evaluation or run)
     measured = read_stages(folder / STAGE_FILE)
-    check_evaluation(sources.run, None, kept, generator=generator)
+    check_evaluation(run, None, kept, generator=generator)
     check_evaluation(folder, document, measured, generator=generator)
     if sources.batch is not None:
         check_batch(sources.batch, made, generator=generator)
@@ -373,10 +424,10 @@ def _cost(stats: Sequence[Mapping[str, float]], watts: float) -> Cost | None:
     )
 
 
-def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]) -> dict[str, ReportImage]:
-    run, batch = sources.run, sources.batch
+def _run_pictures(run: Path, evaluation: Path) -> dict[str, tuple[Path | None, str]]:
+    """Return the file and the caption of each picture of a training run."""
     samples = sorted((run / SAMPLES).glob("*.png"))
-    wanted = {
+    return {
         "first": (
             samples[0] if samples else None,
             "faces from the same 64 latent vectors at the first checkpoint",
@@ -389,7 +440,12 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
         ),
         "levels": (evaluation / PIXELS_FILE, "colour levels in generated and held-out faces"),
     }
-    if batch is not None:
+
+
+def _pictures(
+    sources: Sources, wanted: dict[str, tuple[Path | None, str]], parts: Sequence[SubmittedPart]
+) -> dict[str, ReportImage]:
+    if (batch := sources.batch) is not None:
         clusters = batch / CLUSTERING_FOLDER
         wanted |= {
             "scatter": (
@@ -416,13 +472,17 @@ def _drawn(sources: Sources, parts: Sequence[SubmittedPart]) -> dict[str, Report
         renderer = Renderer(open_generator(None)[0], seed=SAMPLE_SEED, device="cpu")
         faces = np.stack([pixels for _, pixels in renderer.render(range(SAMPLE_COLUMNS**2))])
         drawn["samples"] = _embedded(sample_grid(faces, columns=SAMPLE_COLUMNS), SAMPLES_CAPTION)
+    batch = sources.batch if sources.batch is not None and has_images(sources.batch) else None
+    if sources.run is None and batch is not None:
+        first = read_images(batch, SAMPLE_COLUMNS**2, as_thumbnails=True)
+        drawn["samples"] = _embedded(sample_grid(first, columns=SAMPLE_COLUMNS), "the batch's first images")
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
         caption = (
             "photographs of people who were not used for training; the data set's terms apply to this page"
         )
         drawn["real"] = _embedded(grid, caption)
-    sheet = registered_sheet(sources.batch, parts) if sources.batch is not None and parts else None
+    sheet = registered_sheet(batch, parts) if batch is not None and parts else None
     if sheet is not None:
         caption = (
             "faces sampled from across the batch, each with its block and the first digits of its pixel hash"

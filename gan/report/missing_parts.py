@@ -68,10 +68,21 @@ class ReportAdvice:
             **dict.fromkeys(("matrix", "roc"), with_state if self._is_run else _NO_RUN),
             **dict.fromkeys(("clustering", "scatter", "medoids", "sizes"), self.batch()),
             **dict.fromkeys(("sheet", "trail"), self.receipt()),
+            "inception": self.evaluation("--network", "inception-torchvision"),
             "beside": _TOO_FEW if self.dataset.get("heldout_images") == 0 else beside,
             "ablation": self._then(command("ablation", "--data", data, "--out", study), ablation=study),
             "privacy": self.privacy(),
             "expression": self.batch("--expression"),
+            "mining": Step("run ", self._report(mining_blocks=64)),
+        }
+
+    def by_part_of_batch(self) -> dict[str, Step]:
+        """Return the advice for the optional parts of a report that has only a batch."""
+        lacking = Step("the batch folder does not have the data for it")
+        return {
+            **dict.fromkeys(("samples", "clustering", "scatter", "medoids", "sizes", "privacy"), lacking),
+            **dict.fromkeys(("sheet", "trail"), self.receipt()),
+            "expression": Step("produce a batch with --expression"),
             "mining": Step("run ", self._report(mining_blocks=64)),
         }
 

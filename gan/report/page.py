@@ -22,6 +22,7 @@ from .paper_figure_checklist import PARTS, answers
 from .published_baselines import PUBLISHED
 from .tables import (
     codec_of,
+    has_inception_scores,
     judgement_of,
     list_of,
     matrix_rows,
@@ -53,6 +54,8 @@ SECTIONS = (
     ("ledger", "On the ledger"),
 )
 """The id and heading of each section of the HTML report, in order. The table of contents lists them all."""
+RUN_SECTIONS = frozenset({"training", "measured", "discriminator", "pixels", "others", "speed", "ablation"})
+"""The sections that need a training run. A report on a batch alone leaves them out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,15 +70,17 @@ def render(gathered: ReportData) -> str:
     """Return the report's HTML."""
     evaluation = gathered.evaluation
     judgement = judgement_of(evaluation)
+    sections = [section for section in SECTIONS if gathered.has_run or section[0] not in RUN_SECTIONS]
+    claims = [claim for claim in CLAIMS if gathered.has_run or set(claim.figures) <= gathered.how.keys()]
     return (
         _environment()
         .get_template(TEMPLATE)
         .render(
             data=gathered,
-            sections=SECTIONS,
-            headings=dict(SECTIONS),
+            sections=sections,
+            headings=dict(sections),
             how=gathered.how,
-            rows=[ClaimRow(claim=claim, ours=tuple(_answers(claim, gathered))) for claim in CLAIMS],
+            rows=[ClaimRow(claim=claim, ours=tuple(_answers(claim, gathered))) for claim in claims],
             checklist=answers(present_parts(gathered), gathered.how),
             measures=[measure for measure in measures_of(evaluation) if "space" in measure],
             spaces=spaces_of(evaluation),
@@ -104,6 +109,7 @@ def present_parts(gathered: ReportData) -> frozenset[str]:
         "beside": "samples" in pictures and "real" in pictures,
         "cost": gathered.cost,
         "distances": any(item["name"].startswith(("fid", "fd_")) for item in measures_of(evaluation)),
+        "inception": has_inception_scores(evaluation),
         "pixels": pixel_lines(evaluation),
         "matrix": judgement_of(evaluation),
         "speed": list_of(evaluation, "speed"),
@@ -165,6 +171,12 @@ def _mining(gathered: ReportData) -> tuple[tuple[str, str], ...]:
     return mining_rows(gathered.mined, statements=statements, heights=gathered.heights)
 
 
+def _cluster_sizes(histogram: str) -> str:
+    """Reword a clustering stage's histogram, such as `10:1 12-15:2`."""
+    bins = (item.rpartition(":") for item in histogram.split())
+    return ", ".join(f"{clusters} of size {size}" for size, _, clusters in bins)
+
+
 def _pieces(advice: str) -> list[tuple[str, bool]]:
     """Split advice into its pieces, each with whether it is a command."""
     return [(part, isinstance(part, Command)) for part in Step(advice).parts]
@@ -180,6 +192,7 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     environment.filters["figure"] = show_measure
+    environment.filters["cluster_sizes"] = _cluster_sizes
     environment.filters["pieces"] = _pieces
     environment.filters["stage_name"] = name_in
     environment.filters["stage_warning"] = lambda record: stage_warning(dict(record.details))

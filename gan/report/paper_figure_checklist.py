@@ -40,7 +40,8 @@ PARTS: Final = {
     **dict.fromkeys(("claims", "others"), ""),
     **dict.fromkeys(("samples", "losses", "cost"), "facechain train"),
     **dict.fromkeys(
-        ("distances", "pixels", "levels", "matrix", "roc", "speed", "codec"), "facechain evaluate"
+        ("distances", "inception", "pixels", "levels", "matrix", "roc", "speed", "codec"),
+        "facechain evaluate",
     ),
     **dict.fromkeys(("clustering", "scatter", "medoids", "sizes", "expression"), "facechain produce"),
     **dict.fromkeys(("beside", "mining"), "facechain report"),
@@ -86,7 +87,7 @@ CHECKLIST: Final = (
         remark="also shown on the explorer's image page; facechain audit checks it",
     ),
     ChecklistItem(number="figure 12", subject="histograms of colour levels", section="pixels", part="levels"),
-    ChecklistItem(number="table 3", subject="FID and Inception score", section="measured", part="distances"),
+    ChecklistItem(number="table 3", subject="FID and Inception score", section="measured", part="inception"),
     ChecklistItem(
         number="table 3",
         subject="comparison with other models (StyleGAN 44.11, ProGAN 45.42)",
@@ -109,7 +110,7 @@ CHECKLIST: Final = (
         subject="reconstruction error, MSE .0037",
         section="",
         part="",
-        remark="cannot be answered: the images of an unconditional generator have no corresponding originals",
+        remark="the images of an unconditional generator have no corresponding originals",
     ),
     ChecklistItem(
         number="table 5",
@@ -192,9 +193,9 @@ def answers(present: frozenset[str], how: Mapping[str, str] = PARTS) -> tuple[Ch
     """Return, for each figure and table of the PPSA-GAN paper, whether this report reproduces it.
 
     `present` names the optional parts of the report, such as "speed", for which there is data. `how` says how to get
-    each part.
+    each part, and a part that it lacks is left out.
     """
-    return tuple(_answer(item, present, how) for item in CHECKLIST)
+    return tuple(_answer(item, present, how) for item in CHECKLIST if not item.part or item.part in how)
 
 
 def _answer(item: ChecklistItem, present: frozenset[str], how: Mapping[str, str]) -> ChecklistStatus:

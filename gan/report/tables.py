@@ -68,6 +68,15 @@ def measures_of(evaluation: Evaluation | None) -> Sequence[Mapping[str, Any]]:
     return list_of(evaluation, "measures")
 
 
+def has_inception_scores(evaluation: Evaluation | None) -> bool:
+    """Return whether an evaluation has the FID and the Inception score, and not only those of another network."""
+    names = [item["name"] for item in measures_of(evaluation)]
+    return all(
+        any(name.startswith(starts) for name in names)
+        for starts in (("fid", "fd_inception"), ("inception_score", "is_inception"))
+    )
+
+
 def judgement_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
     """Return the part of a GAN's evaluation results that is about the discriminator, or None if there is none."""
     results = evaluation.get("discriminator") if evaluation else None

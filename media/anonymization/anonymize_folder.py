@@ -22,6 +22,7 @@ from facechain.media.anonymization.conversion.output_options import OutputOption
 from facechain.media.anonymization.parallel.s3_results import S3Results
 from facechain.media.anonymization.parallel.scheduling import Drawn, Workers, draw_all
 from facechain.media.anonymization.review.apply_decisions import recorded_faces
+from facechain.media.anonymization.review.decisions import PhotographDecisions
 from facechain.media.anonymization.review.folder_check import FolderCheck, RealFacesError
 from facechain.media.anonymization.review.review_folder import ReviewFolder
 from facechain.media.errors import OutOfMemoryError
@@ -34,7 +35,13 @@ from facechain.system.files.s3_folders import S3Path, location_of
 from facechain.system.workers.worker_pool import WorkerDiedError
 
 from .anonymization_json import SHEET_FILE, ResultEntry
-from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
+from .anonymize_review_and_mark import (
+    Anonymizer,
+    FinishedPhotograph,
+    PhotographJob,
+    draw_photograph,
+    mark_photograph,
+)
 from .face_covers import Cover
 from .output_listings import RecordedFolder
 from .painter import shipped_painter
@@ -210,6 +217,9 @@ class FolderRun:
     real_faces: RealFaceSearch
     _corrected: dict[str, list[str]] = field(default_factory=dict)
     """The names of the reviewed results, present or deleted, that this run does not write, by their `without_suffix`."""
+    _photograph_hashes: dict[str, bytes] = field(default_factory=dict)
+    _copies: dict[bytes, dict[str, FoundImage]] = field(default_factory=dict)
+    """The finished photographs that have each hash, by the names of their results."""
 
     def __post_init__(self) -> None:
         entries, saved = self.folder.deleted | self.folder.entries, self.review.saved if self.review else {}
@@ -232,12 +242,46 @@ class FolderRun:
                 on_progress("anonymize", number, len(self.images))
                 at, outcome = next(outcomes)
                 results[at] = self._finish(self.images[at], outcome)
+        places = {image.name: at for at, image in enumerate(self.images)}
+        for name in list(self._photograph_hashes):
+            for copy, file in self.cover_copies(name):
+                match results[places[copy.name]], file:
+                    case AnonymizedFile() as before, AnonymizedFile() as after:
+                        results[places[copy.name]] = merged_files(before, after)
+                    case _:
+                        results[places[copy.name]] = file
         self.folder.flush()
         ordered = [*self._unknown_names(), *(results[at] for at in sorted(results))]
         return self.report(
             (item for item in ordered if isinstance(item, AnonymizedFile)),
             (item for item in ordered if isinstance(item, RefusedFile)),
         )
+
+    def cover_copies(self, name: str) -> Iterator[tuple[FoundImage, AnonymizedFile | RefusedFile]]:
+        """Hide what decisions hide in the result `name` in the results of byte-identical photographs too.
+
+        Yield each photograph whose decisions have changed, with its new result.
+        """
+        review, copies = self.review, self._copies.get(self._photograph_hashes.get(name, b""), {})
+        if review is None or (covers := review.saved.get(name)) is None:
+            return
+        source = self.folder.entries[name]
+        for other, image in list(copies.items()):
+            if other == name or (entry := self.folder.entries.get(other)) is None:
+                continue
+            theirs = covers.scaled((source.width, source.height), (entry.width, entry.height))
+            own = review.saved.get(other) or PhotographDecisions()
+            if own.with_covers_of(theirs) != own:
+                yield image, self._finish(image, partial(self._with_covers, image, theirs))
+                if other in review.given and other in review.saved:
+                    review.given[other] = review.saved[other]
+
+    def _with_covers(self, image: FoundImage, covers: PhotographDecisions) -> Drawn:
+        job = dataclasses.replace(self.job(image), decisions=None, needs_state=True)
+        if (present := draw_photograph(job, self.anonymizer)) is None or present.state is None:
+            return job, None
+        job = dataclasses.replace(job, decisions=present.state.decisions.with_covers_of(covers))
+        return job, draw_photograph(job, self.anonymizer)
 
     def report(self, files: Iterable[AnonymizedFile], failed: Iterable[RefusedFile]) -> AnonymizationReport:
         """Compare the whole output folder with its record, and report that together with `files` and `failed`."""
@@ -249,7 +293,9 @@ class FolderRun:
         for twin in self.real_faces.twins():
             has_own_photograph = {twin.name, twin.twin} <= written
             if twin.is_against_decision and not has_own_photograph:
-                advice = "delete it, or cover the same areas in it"
+                advice = (
+                    "delete it, or run the command again with its --format and cover the same areas in it"
+                )
                 errors.setdefault(twin.name, RealFacesError(f"it {twin.problem}", advice=advice))
             else:
                 warnings.append(f"{location / twin.name} {twin.problem}")
@@ -343,6 +389,9 @@ class FolderRun:
         is_decided = done.state and any(area.decision for area in done.state.areas)
         if self.review and done.state and (is_decided or job.decisions or name in self.review.saved):
             self.review.saved[name] = done.state.decisions
+        if self.review:
+            self._photograph_hashes[name] = sha256(job.photograph)
+            self._copies.setdefault(self._photograph_hashes[name], {})[name] = image
         self.real_faces.learn(image, job, done)
         return AnonymizedFile(
             source=image.name,
@@ -371,6 +420,18 @@ class FolderRun:
                     advice="refer to each photograph by the name of its result in the output folder",
                 )
                 yield RefusedFile(source=name, error=error)
+
+
+def merged_files(earlier: AnonymizedFile, later: AnonymizedFile | None) -> AnonymizedFile:
+    """Combine two reports on the same anonymised file from one run, such as before and after a correction."""
+    if later is None:
+        return earlier
+    return dataclasses.replace(
+        later,
+        notes=tuple(dict.fromkeys((*earlier.notes, *later.notes))),
+        is_from_earlier_run=earlier.is_from_earlier_run and later.is_from_earlier_run,
+        is_rewritten=earlier.is_rewritten or (earlier.is_from_earlier_run and later.is_rewritten),
+    )
 
 
 def _explained(cause: MemoryError | WorkerDiedError) -> ExplainedError:

@@ -41,7 +41,7 @@ rect.kept { stroke: #f2f; stroke-dasharray: 2 3; }
 .view:target, .view:has(:target) { position: fixed; inset: 0; z-index: 1; overflow: auto; background: #222; }
 .view:target nav, .view:has(:target) nav { display: block; position: fixed; top: 0; left: 0; padding: 0.4rem; background: #fff; }
 .view:target > a, .view:has(:target) > a { margin: auto; }
-.view:target img { max-width: 100vw; max-height: 100vh; }
+.view:target img { min-width: min(32rem, 100vw, 60vh); max-width: 100vw; max-height: 100vh; }
 .view:target .full { display: block; position: absolute; inset: 0; width: auto; cursor: zoom-in; }
 .view:has(:target) img { max-width: none; max-height: none; }
 nav a { margin: 0 0.4rem; }
@@ -128,12 +128,13 @@ def figure(name: str, entry: ResultEntry | None, *, remark: str = "") -> bytes:
             f"{''.join(_frames(entry))}</svg>"
         )
     tag = "figure" if entry is None or not entry.has_no_face else 'figure class="no-face"'
+    bare = frames and f'<a href="{address}">Without frames</a>'
     target = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
     return (
         f'<{tag}><div class="view" id="{target}"><span id="{target}-full"></span>'
         f'<a href="#{target}"><img src="{address}" alt="{escape(name)}" loading="lazy">{frames}</a>'
         f'<a class="full" href="#{target}-full" aria-label="Full size"></a>'
-        f'<nav><a href="#-">Close</a><a href="#{target}-full">Full size</a><a href="{address}">Without frames</a></nav>'
+        f'<nav><a href="#-">Close</a><a href="#{target}-full">Full size</a>{bare}{escape(name)}</nav>'
         f"</div><figcaption>{escape(name)}{fills}</figcaption></figure>\n"
     ).encode(errors="replace")
 

@@ -14,20 +14,23 @@ from typing import TYPE_CHECKING, Any, Final
 from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.anonymization.conversion.output_options import Size, converted
+from facechain.media.anonymization.conversion.output_options import Size, converted, without_suffix
 from facechain.media.anonymization.review.apply_decisions import Area, AreaKind
 from facechain.media.anonymization.review.decisions import PhotographDecisions
+from facechain.media.anonymization.review.earlier_covers import contains
 from facechain.media.faces.cover_reasons import FillReason, explain_fill
 from facechain.media.formats.identification import JPEG, PNG, format_of
 from facechain.media.reencoding.edit_helpers import encoded
 from facechain.system.errors import ExplainedError, FileRejected
 
+from .anonymize_folder import RefusedFile, merged_files
 from .anonymize_review_and_mark import finish_photograph
 from .replacement import Action
 from .strip_metadata import read_bare
 
 if TYPE_CHECKING:
     from facechain.media.anonymization.review.result_state import ResultState
+    from facechain.media.faces.alignment import Box
     from facechain.media.files.image_finder import FoundImage
     from facechain.system.files.s3_folders import S3Path
 
@@ -57,7 +60,13 @@ class ReviewSession:
         for image in run.images:
             if not run.folder.is_taken_by_another(image):
                 self._images.setdefault(image.output_name, image)
-        self._doubts = {name: self._doubts_about(name, entry) for name, entry in run.folder.entries.items()}
+        stems = set(map(without_suffix, self._images))
+        self._doubts = {
+            name: self._doubts_about(name, entry)
+            for name, entry in run.folder.entries.items()
+            if name in self._images
+            or without_suffix(name) not in stems  # another format needs a run of its own
+        }
         self.names = sorted(self._doubts, key=self._urgency)
         """The output files' names, in the order in which a person should review them.
 
@@ -68,7 +77,7 @@ class ReviewSession:
 
     def updated(self, report: AnonymizationReport) -> AnonymizationReport:
         """Return the report of an anonymisation run, updated with the files that the reviewer has corrected since."""
-        files = (_merged(file, self._files.get(file.result)) for file in report.files)
+        files = (merged_files(file, self._files.get(file.result)) for file in report.files)
         return self._run.report(files, report.failed)
 
     def folder_problems(self) -> list[str]:
@@ -144,14 +153,30 @@ class ReviewSession:
             if decisions is not None:
                 self.folder.decide(name, done.state.decisions)
             file = run.store(image, job, done)
-            self._files[file.result] = _merged(self._files.get(file.result, file), file)
+            self._files[file.result] = merged_files(self._files.get(file.result, file), file)
             if done.entry != entry:
                 run.folder.save_listings()
             if done.data is not None:
                 file_hash = sha256(done.data).hex()
             self._doubts[name] = _doubts(done.state)
             version = _version(file_hash, self.folder.decisions(name), job.photograph)
-            return self._view(name, done.state, file_hash) | {"version": version}
+            copies = [] if decisions is None else self._cover_copies(name)
+            return self._view(name, done.state, file_hash) | {"version": version, "copies": copies}
+
+    def _cover_copies(self, name: str) -> list[dict[str, Any]]:
+        """Give byte-identical photographs the covers of `name`, and return the summaries of those that have changed."""
+        summaries = []
+        for image, file in list(self._run.cover_copies(name)):
+            copy = image.output_name
+            if isinstance(file, RefusedFile):
+                raise FileRejected(f"{name} was covered, but its copy {copy} was not: {file.error}")
+            self._files[file.result] = merged_files(self._files.get(file.result, file), file)
+            self.folder.decide(copy, self.folder.saved[copy])
+            self._doubts[copy] = self._doubts_about(copy, self._entry(copy))
+            summaries.append(self._summary(copy) | {"number": self.names.index(copy)})
+        if summaries:
+            self._run.folder.save_listings()
+        return summaries
 
     def _view(self, name: str, state: ResultState, file_hash: str) -> dict[str, Any]:
         entry = state.entry
@@ -161,7 +186,7 @@ class ReviewSession:
             "height": entry.height,
             "result": file_hash,
             "cover": self._run.anonymizer.cover,
-            "areas": list(map(_area_json, state.areas)),
+            "areas": [_area_json(area, entry) for area in state.areas],
             "notes": [*edited, *entry.all_warnings, *self._files[self._run.folder.location / name].notes],
         }
 
@@ -184,7 +209,7 @@ class ReviewSession:
             "checked": entry.is_checked,
             "has_no_face": entry.has_no_face,
             "doubts": self._doubts[name],
-            "kept": len(entry.kept),
+            "kept": sum(not _is_under_a_box(box, entry) for box in entry.kept),
             "dropped": len(entry.dropped),
         }
 
@@ -198,18 +223,6 @@ class ReviewSession:
     def _urgency(self, name: str) -> tuple[bool, bool, int, str]:
         summary = self._summary(name)
         return summary["checked"], not summary["has_no_face"], -summary["doubts"], name
-
-
-def _merged(earlier: AnonymizedFile, later: AnonymizedFile | None) -> AnonymizedFile:
-    """Combine two reports on the same anonymised file from one run, such as before and after a correction."""
-    if later is None:
-        return earlier
-    return replace(
-        later,
-        notes=tuple(dict.fromkeys((*earlier.notes, *later.notes))),
-        is_from_earlier_run=earlier.is_from_earlier_run and later.is_from_earlier_run,
-        is_rewritten=earlier.is_rewritten or (earlier.is_from_earlier_run and later.is_rewritten),
-    )
 
 
 def _doubts(state: ResultState) -> int:
@@ -226,13 +239,19 @@ def _is_doubtful(area: Area) -> bool:
     )
 
 
-def _area_json(area: Area) -> dict[str, Any]:
+def _is_under_a_box(face: Box, entry: ResultEntry) -> bool:
+    return any(contains(box, face) for box in entry.boxes)
+
+
+def _area_json(area: Area, entry: ResultEntry) -> dict[str, Any]:
     outcome, reason = area.outcome, ""
     if outcome is not None:
         status = "replaced" if outcome.is_replaced else "covered"
         if not outcome.is_replaced and area.action is Action.REPLACE:
             is_box = outcome.fill_reason == FillReason.REQUESTED
             reason = "no face could be aligned in the box" if is_box else explain_fill(outcome.fill_reason)
+    elif area.action is Action.KEEP and _is_under_a_box(area.face.box, entry):
+        status, reason = "covered", "it is kept, but lies under a box"
     else:
         status = "kept" if area.action is Action.KEEP else "dropped" if area.decision else "suggested"
     return {

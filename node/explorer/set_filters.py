@@ -66,7 +66,9 @@ class AuthorsFilters:
     def _is_shown(self) -> NDArray[np.bool_]:
         """For each image, whether its path and its labels may be shown."""
         is_verified = [part.images.result is Result.VERIFIED for part in self.summary.parts]
-        return self.summary.availability() & np.repeat(is_verified, np.diff(self.parts.starts))
+        is_shown = self.summary.availability()
+        is_shown &= np.repeat(is_verified, np.diff(self.parts.starts))
+        return is_shown
 
     @cached_property
     def _by_parameter(self) -> dict[str, LabelColumn]:

@@ -165,8 +165,8 @@ async def draw_while_a_save_waits(page, holds, *keys):
 
 async def test_late_boxes_all_faces_at_once_ages_and_other_files(tmp_path):
     (tmp_path / "photos").mkdir()
-    for name in ("a.png", "b.png"):
-        (tmp_path / "photos" / name).write_bytes(file_of(GROUP))
+    for level, name in enumerate(("a.png", "b.png")):
+        (tmp_path / "photos" / name).write_bytes(file_of(GROUP, compress_level=level))
     async with browse() as (context, _), reviewing(tmp_path) as server:
         (tmp_path / "out" / "clip.mp4").write_bytes(b"video")
         page = await context.new_page()
@@ -198,3 +198,79 @@ async def test_late_boxes_all_faces_at_once_ages_and_other_files(tmp_path):
     assert [(face["age"], face["sex"]) for face in saved["faces"] if face["action"] == "replace"] == [
         ("child", "male")
     ]
+
+
+def write_photographs(root, count):
+    (root / "photos").mkdir()
+    for at in range(count):
+        (root / "photos" / f"{at}.png").write_bytes(file_of(scene(400 + at, 240)))
+
+
+async def test_one_gesture_checks_one_seen_photograph_and_no_box_is_dropped_unasked(tmp_path):
+    write_photographs(tmp_path, 3)
+    async with browse() as (context, _), reviewing(tmp_path) as server:
+        page = await context.new_page()
+        await page.clock.install()
+        await page.goto(server.url)
+        await press(page)
+        await press(page, "o", "Enter")
+        await expect(page.locator("#problem")).to_contain_text("only the original was shown")
+
+        await page.locator("#check").click()
+        await expect(page.locator("h1")).to_have_text("1.png")
+        await press(page)
+        await page.mouse.down(click_count=2)
+        await page.mouse.up(click_count=2)
+        await press(page)
+        await expect(page.locator("#progress")).to_have_text("1 of 3 checked")
+
+        await page.clock.pause_at(await page.evaluate("Date.now() / 1000 + 60"))
+        await page.keyboard.press("Enter")
+        await expect(page.locator("h1")).to_have_text("2.png")
+        await expect(page.locator("#status")).to_contain_text("Any face")
+        await page.clock.run_for(400)
+        await page.keyboard.press("Enter")
+        await expect(page.locator("#problem")).to_contain_text("had not been on the screen")
+        await page.clock.resume()
+        await press(page, "z")
+        await expect(page.locator("#progress")).to_have_text("1 of 3 checked")
+
+        await press(page, "x")
+        for name in ("Next photograph", "Finish review"):  # the browser declines each question
+            await page.get_by_role("button", name=name).click()
+        await press(page, "b")
+        assert len(entry(tmp_path, "1.png")["boxes"]) == 1
+
+
+async def test_fingers_pan_and_pinch_and_cover_only_with_a_new_box(tmp_path):
+    write_photographs(tmp_path, 1)
+    phone = {"viewport": {"width": 360, "height": 720}, "has_touch": True, "is_mobile": True}
+    async with browse(**phone) as (context, _), reviewing(tmp_path) as server:
+        page = await context.new_page()
+        await page.goto(server.url)
+        await press(page)
+        browser, picture = await context.new_cdp_session(page), page.locator("#result svg")
+        pane = await picture.bounding_box()
+        assert pane["width"] == 360
+
+        async def slide(*fingers):
+            """Move each finger from one column to another, half way down the photograph."""
+            for kind, at in (("touchStart", 0), ("touchMove", 1), ("touchEnd", None)):
+                row = pane["y"] + pane["height"] / 2
+                points = [] if at is None else [{"x": item[at], "y": row} for item in fingers]
+                await browser.send("Input.dispatchTouchEvent", {"type": kind, "touchPoints": points})
+
+        for fingers in ([(160, 80), (200, 280)], [(250, 150)]):
+            before = await picture.get_attribute("viewBox")
+            await slide(*fingers)
+            await expect(picture).not_to_have_attribute("viewBox", before)
+        await press(page)
+        await expect(page.locator("#areas li")).to_have_count(0)
+
+        await page.get_by_role("button", name="New box").dispatch_event("click")
+        before = await picture.locator(".draft").get_attribute("x")
+        await slide((170, 110))
+        await expect(picture.locator(".draft")).not_to_have_attribute("x", before)
+        await page.get_by_role("button", name="Cover the box").dispatch_event("click")
+        await press(page)
+        assert len(entry(tmp_path, "0.png")["boxes"]) == 1

@@ -3,6 +3,7 @@
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext
+from typing import Any
 
 import pytest
 from playwright.async_api import Browser, BrowserContext, async_playwright
@@ -57,15 +58,15 @@ async def launch() -> AsyncIterator[Browser]:
 
 @asynccontextmanager
 async def browse(
-    browser: Browser | None = None, *, java_script_enabled: bool = True
+    browser: Browser | None = None, **options: Any
 ) -> AsyncIterator[tuple[BrowserContext, list[str]]]:
-    """Open an empty profile in `browser`, or in a new one.
+    """Open an empty profile in `browser`, or in a new one. `options` are those of `new_context`.
 
     The second value lists every address that is asked for, and every console message.
     """
     async with (
         nullcontext(browser) if browser else launch() as running,
-        await running.new_context(java_script_enabled=java_script_enabled) as context,
+        await running.new_context(**options) as context,
     ):
         seen: list[str] = []
         context.on("request", lambda request: seen.append(request.url))

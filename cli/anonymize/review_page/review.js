@@ -5,6 +5,7 @@ import { ask, getPhotograph, putDecisions } from "./server.js";
 import { Viewer } from "./viewer.js";
 
 const THUMBNAIL = 128;
+const PAUSE_MS = 800; // longer than the gap in a double click or between two hasty presses of Enter
 const LABELS = { replaced: "new face", covered: "covered", suggested: "not covered", kept: "real, kept", dropped: "not a face" };
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 const KEYS = {
@@ -18,6 +19,7 @@ const REPEATED = new Set(["previous", "next", "previousArea", "nextArea", "zoomI
 const byId = (id) => document.getElementById(id);
 const button = (command) => document.querySelector(`[data-do="${command}"]`);
 const isOn = (command) => button(command).getAttribute("aria-pressed") === "true";
+const isTouch = () => matchMedia("(pointer: coarse)").matches;
 const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const keyOf = (area) => `${area.kind} ${area.box}`;
 const selectedArea = () => view?.areas.find((area) => keyOf(area) === selectedKey) ?? null;
@@ -29,15 +31,17 @@ let number = 0; // the photograph that was asked for last
 let view = null; // the photograph that is shown; null while it loads
 let selectedKey = null;
 let ranks = new Map(); // each area's place in the list, which stays the same while its photograph is shown
-let undoStack = [];
+let undoStack = []; // the number of each photograph that was changed, with its decisions before
+let sighting = { isSeen: false }; // whether the present result has been on the screen
+let needsPause = false; // whether the next result comes from a gesture that would check it if it were repeated
 let queue = Promise.resolve();
 let waiting = 0;
 let edits = 0; // counts the decisions that were made, saved or not
 
 const viewer = new Viewer([...document.querySelectorAll("svg")], {
-  onBox(box) {
+  onBox(box, action) {
     if (!view) return;
-    change({ kind: "box", box }, (shown) => ({ action: shown.cover }));
+    change({ kind: "box", box }, (shown) => ({ action: action ?? shown.cover }));
     selectedKey = keyOf({ kind: "box", box });
   },
   onBoxRefused: () => (byId("problem").textContent = "The box was not saved, because the photograph was still loading. Draw it again."),
@@ -76,15 +80,32 @@ function watchEdits() {
   return () => edits > before || viewer.isPressed || (viewer.draft !== null && viewer.draft !== draft);
 }
 
+// Return whether the photograph may be left. If a box is open, the person decides.
+function mayLeave() {
+  if (viewer.draft && !confirm("The box has not been saved, so its area is not covered. Discard it?")) return false;
+  viewer.endDraft(false);
+  return true;
+}
+
+// Count the result as seen once the browser has painted it, which it does not do in a hidden tab.
+function watchResult() {
+  const [own, pause] = [(sighting = { isSeen: false }), needsPause ? PAUSE_MS : 0];
+  needsPause = false;
+  requestAnimationFrame(() => setTimeout(() => {
+    own.isSeen = true;
+    showStatus();
+  }, pause));
+}
+
 function go(target) {
-  if (target < 0 || target >= photographs.length) return;
+  if (target < 0 || target >= photographs.length || !mayLeave()) return;
   number = target;
   const isEditing = watchEdits();
   enqueue(() => number === target && !isEditing() && open(target));
 }
 
 async function open(target) {
-  [number, selectedKey, ranks, undoStack] = [target, null, new Map(), []];
+  [number, selectedKey, ranks] = [target, null, new Map()];
   byId("problem").textContent = "";
   location.replace(`#${target + 1}`);
   viewer.endDraft(false);
@@ -115,10 +136,28 @@ async function save(decisions) {
   try {
     show(await putDecisions(view, decisions));
   } catch (error) {
+    if (error.isOutdated) forgetUndo(view.number);
     if (error.isOutdated) await open(view.number);
     throw new Error(`Not saved: ${error.message}`);
   }
+  for (const copy of view.copies) {
+    photographs[copy.number] = copy;
+    showPhotograph(copy.number);
+    forgetUndo(copy.number);
+  }
   await showFolder();
+}
+
+function forgetUndo(at) {
+  undoStack = undoStack.filter((step) => step.number !== at);
+}
+
+async function undo() {
+  const step = undoStack.at(-1);
+  if (!step) return;
+  if (step.number !== view?.number) await open(step.number);
+  await save(step.decisions);
+  undoStack = undoStack.filter((other) => other !== step);
 }
 
 // Name the files that would be published even though they are not results, or have been changed.
@@ -142,11 +181,12 @@ function change(areas, choose) {
       decisions[list] = [...others, { box: area.box, ...choose(view, now) }];
     }
     await save(decisions);
-    undoStack.push(before);
+    undoStack.push({ number: meant, decisions: before });
   });
 }
 
 function decide(action, corrections) {
+  if (viewer.draft) return action === "keep" || corrections ? undefined : viewer.endDraft(action !== "drop", action);
   const [kind, box] = selectedKey?.split(" ") ?? [];
   if (!view || !kind) return;
   change({ kind, box: box.split(",").map(Number) }, (_, now) => {
@@ -156,15 +196,35 @@ function decide(action, corrections) {
   });
 }
 
-// A check counts only for what the person has seen, so the key does nothing while a result loads or is rewritten.
+// A check counts only for what the person has seen, so it is refused while a result loads or is rewritten.
 function check(checked) {
-  if (!view || waiting) return;
+  if (!view) return;
+  if (waiting || !sighting.isSeen) return refuse("Nothing was marked, because the result had not been on the screen yet.");
+  if (checked && isOn("original")) {
+    needsPause = true;
+    toggle("original");
+    watchResult();
+    return refuse("Nothing was marked, because only the original was shown. This is the result.");
+  }
   const isEditing = watchEdits();
   enqueue(async () => {
-    await save({ ...decisionsOf(view), checked });
+    const before = decisionsOf(view);
+    await save({ ...before, checked });
+    if (checked) undoStack.push({ number: view.number, decisions: before });
     const following = nextUnchecked(view.number);
-    if (view.checked && following !== undefined && number === view.number && !isEditing()) await open(following);
+    if (!view.checked || following === undefined || number !== view.number || isEditing()) return;
+    needsPause = true;
+    await open(following);
   });
+}
+
+function refuse(reason) {
+  byId("problem").textContent = reason;
+}
+
+function confirmDraft() {
+  needsPause = true;
+  viewer.endDraft(true);
 }
 
 function select(area, zooms = false) {
@@ -190,6 +250,7 @@ function toggle(command) {
 }
 
 function show(shown) {
+  if (shown && (shown.number !== view?.number || shown.result !== view.result)) watchResult();
   view = shown;
   if (view) {
     const rank = (area) => (area.is_doubtful ? (area.status === "suggested" ? 0 : 1) - area.confidence / 2 : 2 + area.box[0]);
@@ -237,15 +298,14 @@ function showSelection() {
   viewer.selected = selectedArea();
   viewer.draw();
   viewer.areas.forEach((area, at) => (byId("areas").children[at].firstChild.ariaCurrent = area === viewer.selected));
-  for (const action of ["keep", "drop", "replace", "blur", "mosaic", "fill"]) button(action).disabled = !viewer.selected;
   for (const key of ["age", "sex"]) Object.assign(byId(key), { value: viewer.selected?.decision?.[key] ?? "", disabled: !viewer.selected });
-  button("drop").firstChild.textContent = viewer.selected?.kind === "box" ? "Remove " : "Not a face ";
   showStatus();
 }
 
 function hint() {
   if (waiting) return view ? "Saving…" : "Loading…";
   if (!view) return "";
+  if (viewer.draft && isTouch()) return "Drag the box to move it, or its corner to resize it. Then tap “Cover the box”.";
   if (viewer.draft) return "Move the box with the arrow keys, and hold Shift to resize it. Press Enter to cover the area or Esc to cancel.";
   if (photographs.every((item) => item.checked)) {
     if (byId("folder").textContent) return "Do not publish the folder until you have dealt with the files listed above.";
@@ -253,6 +313,7 @@ function hint() {
   }
   if (view.checked) return "Checked. If you make a change, you will need to check this photograph again.";
   if (viewer.selected?.reason) return `Covered: ${viewer.selected.reason}.`;
+  if (isTouch()) return "Any face without a green or orange frame is still real. Pinch to zoom, and tap “New box” to cover one.";
   if (suggestions().length) return `${counted(suggestions().length, "suggestion")} in blue, not yet covered. Press ↓ to select the next one, or Space to scan the photograph.`;
   return "Any face without a frame is still real, so drag a box over it. Press Space to scan the photograph.";
 }
@@ -260,8 +321,13 @@ function hint() {
 function showStatus() {
   byId("status").textContent = hint();
   byId("progress").textContent = `${photographs.filter((item) => item.checked).length} of ${photographs.length} checked`;
-  byId("panes").ariaBusy = waiting > 0;
-  button("check").disabled = !view || waiting > 0;
+  const isBusy = waiting > 0 || (view !== null && !sighting.isSeen);
+  byId("panes").ariaBusy = isBusy;
+  button("check").disabled = !view || isBusy;
+  button("check").firstChild.textContent = viewer.draft ? "Cover the box " : "Mark as checked ";
+  button("keep").disabled = !viewer.selected || viewer.draft !== null;
+  for (const action of ["drop", "replace", "blur", "mosaic", "fill"]) button(action).disabled = !viewer.selected && !viewer.draft;
+  button("drop").firstChild.textContent = viewer.draft || viewer.selected?.kind === "box" ? "Remove " : "Not a face ";
   button("undo").disabled = !undoStack.length;
   button("coverSuggestions").disabled = !suggestions().length;
   button("keepAll").disabled = button("coverAll").disabled = !faces().length;
@@ -274,13 +340,13 @@ const COMMANDS = {
   next: () => go(number + 1),
   previousArea: () => step(-1),
   nextArea: () => step(1),
-  check: () => (viewer.draft ? viewer.endDraft(true) : check(true)),
+  check: () => (viewer.draft ? confirmDraft() : check(true)),
   uncheck: () => check(false),
   keepAll: () => faces().length && change(faces(), () => ({ action: "keep" })),
   coverAll: () => faces().length && change(faces(), (shown, now) => ({ action: now?.cover ?? shown.cover })),
   coverSuggestions: () => suggestions().length && change(suggestions(), (shown) => ({ action: shown.cover })),
-  box: () => view && viewer.startDraft(),
-  undo: () => enqueue(() => undoStack.length && save(undoStack.at(-1)).then(() => undoStack.pop())),
+  box: () => view && !viewer.draft && viewer.startDraft(),
+  undo: () => mayLeave() && enqueue(undo),
   deselect: () => (viewer.draft ? viewer.endDraft(false) : (select(null), viewer.fit())),
   zoomIn: () => viewer.zoomBy(1.5),
   zoomOut: () => viewer.zoomBy(1 / 1.5),
@@ -288,7 +354,7 @@ const COMMANDS = {
   fit: () => viewer.fit(),
   actual: () => viewer.zoomBy(1 / viewer.zoom),
   help: () => byId("help").showModal(),
-  finish: () => enqueue(async () => {
+  finish: () => mayLeave() && enqueue(async () => {
     await showFolder();
     await ask("finish", { method: "POST" });
     document.body.className = "ended";
@@ -306,7 +372,8 @@ function run(command) {
 document.addEventListener("click", (event) => {
   const pressed = event.target.closest("button");
   if (event.detail && !byId("help").open && !event.target.closest("select")) document.activeElement.blur(); // so that Enter does not press it again
-  if (pressed?.dataset.do) run(pressed.dataset.do);
+  const isSecondClick = event.detail > 1 && pressed === button("check");
+  if (pressed?.dataset.do && !isSecondClick) run(pressed.dataset.do);
 });
 
 for (const list of document.querySelectorAll("select")) {
@@ -321,6 +388,10 @@ document.addEventListener("keydown", (event) => {
   const isShortcut = event.altKey || ((event.ctrlKey || event.metaKey) && key !== "z");
   if (isShortcut || byId("help").open || (["enter", " "].includes(key) && event.target.closest("button") && !viewer.draft)) return;
   if (event.target.closest("select")) {
+    if (event.key in ARROWS && event.target.showPicker) {
+      event.preventDefault(); // a closed list would choose its next entry, and so paint a face
+      event.target.showPicker();
+    }
     if (!/^[a-z]$/.test(key)) return;
     event.preventDefault(); // the list would take F for "female", and so paint a face
     event.target.blur();
@@ -334,7 +405,7 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
 });
 
-window.addEventListener("beforeunload", (event) => waiting > 1 && event.preventDefault());
+window.addEventListener("beforeunload", (event) => (waiting > 1 || viewer.draft) && event.preventDefault());
 
 enqueue(async () => {
   await showFolder();

@@ -5,6 +5,8 @@ const ZOOM_MAX = 40;
 const SCAN_STEP = 0.85; // of the pane
 const DRAG_PIXELS_MIN = 5; // on the screen; a shorter drag is a click
 const FRAME_PIXELS_MIN = 12; // on the screen, so that the frame of a tiny face can be seen and clicked
+const HANDLE_PIXELS = 28; // on the screen, around the corner by which a box is resized
+const SCAN_ZOOM_MIN = 0.5; // so that a small screen shows small faces too
 
 const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
 const size = ([left, top, right, bottom]) => (right - left) * (bottom - top);
@@ -27,12 +29,14 @@ export class Viewer {
   draft = null; // the box that is being drawn
   isPressed = false; // whether the pointer is down, so that a box may follow
   #changes = 0; // counts the times that the pane was emptied or filled
+  #fingers = new Map(); // where each finger is on the screen, by its pointer's id
+  #wasPinched = false;
 
   constructor(panes, { onBox, onBoxRefused, onSelect, onZoom }) {
     Object.assign(this, { panes, onBox, onBoxRefused, onSelect, onZoom });
     for (const pane of panes) {
       pane.addEventListener("contextmenu", (event) => event.preventDefault());
-      pane.addEventListener("pointerdown", (event) => this.#drag(pane, event));
+      pane.addEventListener("pointerdown", (event) => (event.pointerType === "touch" || this.draft ? this.#touch(pane, event) : this.#drag(pane, event)));
       pane.addEventListener("wheel", (event) => {
         event.preventDefault();
         const pixels = event.deltaY * (event.deltaMode ? 30 : 1);
@@ -85,7 +89,7 @@ export class Viewer {
 
   // Move to the next part of the photograph in reading order, with some overlap. After the last, show all of it.
   scan() {
-    if (this.zoom <= this.#fittingZoom * 1.01) return this.#look(0, 0, clamp(1, 1.8 * this.zoom, 2.6 * this.zoom));
+    if (this.zoom <= this.#fittingZoom * 1.01) return this.#look(0, 0, clamp(1, 1.8 * this.zoom, Math.max(2.6 * this.zoom, SCAN_ZOOM_MIN)));
     const [width, height] = [this.#window.width / this.zoom, this.#window.height / this.zoom];
     if (this.x + width / 2 < this.width - 1) this.#look(this.x + SCAN_STEP * width, this.y, this.zoom);
     else if (this.y + height / 2 < this.height - 1) this.#look(0, this.y + SCAN_STEP * height, this.zoom);
@@ -100,19 +104,28 @@ export class Viewer {
 
   // Move the box that is being drawn, or only its lower right corner, by one step of an arrow key.
   nudgeDraft(right, down, resizes) {
-    const [x, y] = [right, down].map((step) => (12 * step) / this.zoom);
+    this.#moveDraft((12 * right) / this.zoom, (12 * down) / this.zoom, resizes);
+    const [width, height] = [this.#window.width / this.zoom / 2, this.#window.height / this.zoom / 2];
+    const x = clamp(this.x, this.draft[2] - width, resizes ? Infinity : this.draft[0] + width);
+    const y = clamp(this.y, this.draft[3] - height, resizes ? Infinity : this.draft[1] + height);
+    if (x !== this.x || y !== this.y) this.#look(x, y, this.zoom);
+  }
+
+  // The box stays on the photograph, where it can be saved.
+  #moveDraft(x, y, resizes) {
     const moved = this.draft.map((value, at) => value + (resizes && at < 2 ? 0 : at % 2 ? y : x));
-    if (moved[2] > moved[0] && moved[3] > moved[1]) this.draft = moved;
+    const [left, top, right, bottom] = moved;
+    if (right > Math.max(left, 1) && bottom > Math.max(top, 1) && left < this.width - 1 && top < this.height - 1) this.draft = moved;
     this.draw();
   }
 
   // End the box that is being drawn, and report the part of it that lies within the photograph.
-  endDraft(isWanted) {
+  endDraft(isWanted, action) {
     const limits = [this.width, this.height];
     const box = this.draft?.map((value, at) => clamp((at < 2 ? Math.floor : Math.ceil)(value), 0, limits[at % 2]));
     this.draft = null;
     this.draw();
-    if (isWanted && box && size(box)) this.onBox(box);
+    if (isWanted && box && size(box)) this.onBox(box, action);
   }
 
   draw() {
@@ -131,6 +144,9 @@ export class Viewer {
       pane.setAttribute("viewBox", `${this.x - width / 2} ${this.y - height / 2} ${width} ${height}`);
       pane.querySelector("g").replaceChildren(...frames);
       place(pane.querySelector(".draft"), this.draft ?? [0, 0, 0, 0]);
+      const [, , right, bottom] = this.draft ?? [0, 0, 0, 0];
+      const half = this.draft ? 7 / this.zoom : 0;
+      place(pane.querySelector(".handle"), [right - half, bottom - half, right + half, bottom + half]);
     }
     this.onZoom(this.zoom);
   }
@@ -158,6 +174,43 @@ export class Viewer {
     const contains = ([left, top, right, bottom]) => left <= x && x <= right && top <= y && y <= bottom;
     const hits = this.areas.filter((area) => contains(this.#frame(area, 2)));
     return hits.sort((one, two) => size(one.frame) - size(two.frame))[0] ?? null;
+  }
+
+  #grip([x, y]) {
+    if (!this.draft) return null;
+    const [left, top, right, bottom] = this.draft;
+    if (Math.hypot(x - right, y - bottom) * this.zoom < HANDLE_PIXELS) return "corner";
+    return left <= x && x <= right && top <= y && y <= bottom ? "box" : null;
+  }
+
+  // A finger moves the view or an open box, and two fingers zoom. Neither makes a box, and nor does a mouse while one is open.
+  #touch(pane, down) {
+    const [id, start] = [down.pointerId, this.#point(pane, down)];
+    const grip = this.#grip(start);
+    const listening = new AbortController();
+    const listen = (name, handle) => pane.addEventListener(name, (event) => event.pointerId === id && handle(event), { signal: listening.signal });
+    let hasMoved = false;
+    this.#wasPinched = this.#fingers.size > 0;
+    this.#fingers.set(id, down);
+    pane.setPointerCapture(id);
+    listen("pointermove", (event) => {
+      const before = this.#fingers.get(id);
+      const other = [...this.#fingers.values()].find((finger) => finger.pointerId !== id);
+      const distance = (one, two) => Math.max(Math.hypot(one.clientX - two.clientX, one.clientY - two.clientY), 1);
+      const [x, y] = [(event.clientX - before.clientX) / this.zoom, (event.clientY - before.clientY) / this.zoom];
+      this.#fingers.set(id, event);
+      hasMoved ||= distance(event, down) >= DRAG_PIXELS_MIN;
+      if (other) this.zoomBy(distance(event, other) / distance(before, other), this.#point(pane, other));
+      else if (grip && this.draft && !this.#wasPinched) this.#moveDraft(x, y, grip === "corner");
+      else this.#look(this.x - x, this.y - y, this.zoom);
+    });
+    for (const name of ["pointerup", "pointercancel"]) {
+      listen(name, () => {
+        listening.abort();
+        this.#fingers.delete(id);
+        if (name === "pointerup" && !hasMoved && !this.#wasPinched && !this.draft) this.onSelect(this.#areaAt(start));
+      });
+    }
   }
 
   #drag(pane, down) {

@@ -111,6 +111,16 @@ class PhotographDecisions:
         faces, boxes = (tuple(item for item in items if item.hides) for items in (self.faces, self.boxes))
         return replace(self, faces=faces, boxes=boxes, is_checked=False)
 
+    def with_covers_of(self, other: PhotographDecisions) -> PhotographDecisions:
+        """Return these decisions with all that `other`, which is in the same pixels, hides as well."""
+
+        def merged(own: tuple[Decision, ...], theirs: tuple[Decision, ...]) -> tuple[Decision, ...]:
+            hidden = {item.box for item in own if item.hides}
+            added = {item.box: item for item in theirs if item.hides and item.box not in hidden}
+            return (*(item for item in own if item.box not in added), *added.values())
+
+        return replace(self, faces=merged(self.faces, other.faces), boxes=merged(self.boxes, other.boxes))
+
     def to_json(self) -> dict[str, Any]:
         """Return the photograph's entry in the decisions file."""
         optional = {"sha256": self.photograph_hash, "result_sha256": self.result_hash, "size": self.size}

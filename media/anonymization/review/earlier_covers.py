@@ -83,7 +83,7 @@ def removed_covers(before: Sequence[Area], after: Sequence[Area]) -> tuple[Box, 
         old.face.box
         for old, new in zip(before, after, strict=False)
         if old.decision and old.is_hidden and not new.is_hidden
-        if not any(_contains(box, old.face.box) for box in hiding)
+        if not any(contains(box, old.face.box) for box in hiding)
     )
 
 
@@ -104,11 +104,10 @@ def _with_covers(areas: Sequence[Area], decisions: PhotographDecisions, size: Si
     )
     decided = decided_areas(areas, PhotographDecisions(faces=faces, boxes=boxes), size)
     taken = [area.face.box for area in areas if area.kind is AreaKind.BOX]
-    added = (
-        area for area in decided[len(areas) :] if not any(_contains(box, area.face.box) for box in taken)
-    )
+    added = (area for area in decided[len(areas) :] if not any(contains(box, area.face.box) for box in taken))
     return [*(old if old.decision else new for old, new in zip(areas, decided, strict=False)), *added]
 
 
-def _contains(outer: Box, inner: Box) -> bool:
+def contains(outer: Box, inner: Box) -> bool:
+    """Return whether the box `inner` lies wholly in `outer`."""
     return outer[0] <= inner[0] and outer[1] <= inner[1] and outer[2] >= inner[2] and outer[3] >= inner[3]

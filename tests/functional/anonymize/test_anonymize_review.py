@@ -25,8 +25,8 @@ def test_a_corrected_result_is_marked_and_registered_and_each_audit_states_its_r
     monkeypatch.setattr(anonymization, "open_detector", lambda *_, **__: DETECTOR, raising=False)
     photos, out, file = tmp_path / "photos", tmp_path / "out", tmp_path / "decisions.json"
     photos.mkdir()
-    for name in ("checked.jpg", "other.jpg"):
-        (photos / name).write_bytes(file_of(scene(200, 130, (30, 40, 48), (130, 40, 48)), "JPEG"))
+    for name, height in (("checked.jpg", 130), ("other.jpg", 132)):
+        (photos / name).write_bytes(file_of(scene(200, height, (30, 40, 48), (130, 40, 48)), "JPEG"))
     command = ("anonymize", str(photos), "--out", str(out))
     face = output(capsys, *command)["images"][0]["faces"][1]["box"]
     decided = {"faces": [{"box": face, "action": "keep"}], "boxes": [BOX], "checked": True}

@@ -13,8 +13,8 @@ from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNR
 from facechain.gan.device import Device
 from facechain.gan.errors import ReportError
 from facechain.gan.provenance_records import read_stages, write_stages
-from facechain.gan.report.collect import Sources, gather
-from facechain.gan.report.page import SECTIONS, present_parts
+from facechain.gan.report.collect import Sources, find_subject, gather
+from facechain.gan.report.page import RUN_SECTIONS, SECTIONS, present_parts, render
 from facechain.gan.report.paper_claims import CLAIMS
 from facechain.gan.report.paper_figure_checklist import CHECKLIST, PARTS, answers
 from support.faces import made_faces, write_zip
@@ -95,10 +95,10 @@ def test_the_page_holds_everything_and_fetches_nothing(everything: dict[str, Pat
     for claim in CLAIMS:
         assert re.sub(r"\s+", " ", claim.remark) in page.text
         assert claim.paper in page.text
-    assert page.text.count("cannot be answered:") == sum(not item.part for item in CHECKLIST)
+    assert page.text.count("cannot be answered") == sum(not item.part for item in CHECKLIST)
     paths = {name: path for name, path in everything.items() if name != "faces"}
     found = gather(Sources(**paths))  # type: ignore[arg-type]
-    assert frozenset(PARTS) - present_parts(found) == {"beside", "mining"}
+    assert frozenset(PARTS) - present_parts(found) == {"beside", "inception", "mining"}
     assert STATEMENTS["training"] in page.text
     assert f"{STATEMENTS['part']}, block 9 (confirmed)" in page.text
     assert "fd_some_network" in page.text
@@ -146,7 +146,7 @@ def test_the_built_in_generator_is_reported_with_what_the_package_has(tmp_path: 
     assert "fd_efficientnet_lite0" in page.text
     assert len(page.fetched) == 1
     assert "report.html already exists" in str(invoke("celeba-32").exception)
-    assert "not found: portraits" in str(invoke("portraits").exception)
+    assert "add --batch" in str(invoke("portraits").exception)
     other = write_zip(made_faces(people=8, per_person=1), tmp_path / "other.zip")
     assert "was not trained on" in str(invoke("celeba-32", "--faces", other, "--out", "more.html").exception)
 
@@ -281,3 +281,14 @@ def test_the_batch_is_clustered_again_as_its_record_says(everything: dict[str, P
     assert (told.images, told.clusters) == (30, 5)
     assert told.seconds > 0
     assert told.processor_seconds > 0
+
+
+def test_batch_alone_gets_a_report_without_the_parts_of_a_run(everything) -> None:
+    run, batch = find_subject(everything["batch"], None)
+    page = render(gather(Sources(run=run, batch=batch)))
+    assert "the batch&#39;s first images" in page
+    assert "clustered again" in page
+    assert {name for name, _ in SECTIONS if f'id="{name}"' not in page} == RUN_SECTIONS
+    assert not any(f'href="#{name}"' in page for name in RUN_SECTIONS)
+    with pytest.raises(ReportError, match="was not made by portraits"):
+        find_subject(Path("portraits"), batch)
