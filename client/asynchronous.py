@@ -7,6 +7,7 @@ Its methods are whole tasks, such as auditing an image or submitting a batch, an
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -87,7 +88,7 @@ A string is never treated as a path, because in a web service it may be untruste
 Id: TypeAlias = bytes | str
 """The id of a statement, a hash or a public key: 32 bytes, or 64 hex digits."""
 
-Images: TypeAlias = Path | bytes | Iterable[Path | bytes]
+Images: TypeAlias = os.PathLike[str] | bytes | Iterable[Path | bytes]
 """A folder or zip archive of images, or one or several images given as paths or bytes."""
 
 
@@ -189,7 +190,7 @@ class AsyncNodeClient:
         policy = RegenerationPolicy(regenerate=regenerate)
         return audit_many(
             self.api,
-            each_input(images),
+            each_input(Path(images) if isinstance(images, os.PathLike) else images),
             trusted=self._trusted,
             trust_store=self._trust_store(),
             policy=policy,
@@ -197,7 +198,7 @@ class AsyncNodeClient:
 
     async def audit_batch(
         self,
-        batch: Path | BatchLink | Id,
+        batch: os.PathLike[str] | BatchLink | Id,
         *,
         regenerate: bool | None = None,
         on_image: Callable[[Audited], object] | None = None,
@@ -218,7 +219,9 @@ class AsyncNodeClient:
             CheckFailedError: the node's responses about the batch fail verification.
         """
         auditor = self._auditor(on_image, on_progress, regenerate=regenerate)
-        return await (auditor.audit_folder(batch) if isinstance(batch, Path) else auditor.audit_named(batch))
+        if isinstance(batch, os.PathLike):
+            return await auditor.audit_folder(Path(batch))
+        return await auditor.audit_named(batch)
 
     async def audit_data_set(
         self,
@@ -318,6 +321,8 @@ class AsyncNodeClient:
         `images` may include folders, zip archives, files and bytes. `on_left_out` is called for each folder
         or archive in which files were skipped, with the paths of the skipped files.
         """
+        if isinstance(images, os.PathLike):
+            images = Path(images)
         given = [images] if isinstance(images, Path | bytes | str) else images
         detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
         return detector.detect_each(given, on_left_out)
@@ -465,7 +470,7 @@ class AsyncNodeClient:
         return await check_compliance(
             self.api,
             _read_id(batch),
-            images=images,
+            images=Path(images) if isinstance(images, os.PathLike) else images,
             sample=sample,
             originals=originals,
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
@@ -564,7 +569,7 @@ class AsyncNodeClient:
         request = SubmitRequest(
             disclose=disclosed_kinds(disclose) | disclosed_kinds("previews" if keep_references else ()),
             yes=yes,
-            images=images,
+            images=Path(images) if isinstance(images, os.PathLike) else images,
             private=private,
             encrypt=encrypt,
             unpublished=unpublished,
@@ -615,7 +620,7 @@ class AsyncNodeClient:
         from facechain.client.submitting.planning import plan_batch, read_request
 
         request = SubmitRequest(
-            images=images,
+            images=Path(images) if isinstance(images, os.PathLike) else images,
             private=private,
             encrypt=encrypt,
             unpublished=unpublished,

@@ -11,22 +11,24 @@ depends only on the generator's file, a seed, an index and the micro-batch size.
 computed from them, must stay at the producer's site, so only hashes and aggregate statistics are published.
 
 This package never talks to a node. Each step describes itself in a stage record (`provenance_records`) that links to the
-records of its inputs. The command line signs and submits these records with the batch, and they become each
+records of its inputs. The client signs and submits these records with the batch, and they become each
 image's provenance.
 """
 
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from facechain.gan.batch.produce import ProducedBatch
     from facechain.gan.faces.portraits import Portraits
+    from facechain.gan.production import produce
 
-__all__ = ("Portraits",)
+__all__ = ("Portraits", "ProducedBatch", "produce")
 
 if not TYPE_CHECKING:  # imported on first use, because most commands need neither NumPy nor ONNX Runtime
+    _MODULES = {"Portraits": "faces.portraits", "ProducedBatch": "batch.produce", "produce": "production"}
 
     def __getattr__(name: str) -> object:
-        if name != "Portraits":
+        if name not in _MODULES:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from facechain.gan.faces.portraits import Portraits
-
-        return Portraits
+        return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

@@ -3,11 +3,12 @@
 Importing this module does not import torch.
 """
 
-import secrets
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
+
+from facechain.gan.messages import Messages
 
 from .options import file_option
 from .output import emit, facts, plain, say, say_detail
@@ -16,11 +17,10 @@ from .progress import progress_bar
 if TYPE_CHECKING:
     from facechain.gan.data.datasets import FaceSet
     from facechain.gan.data.identities import PeopleRule
-    from facechain.gan.data.ingest_statistics import IngestStatistics
     from facechain.gan.data.reading_rules import ReadingRules
-    from facechain.gan.model.checkpoints import LoadedGenerator
 
 DEVICES: Final = ("auto", "cpu", "cuda")
+PRINTED: Final = Messages(note=say, detail=say_detail)
 
 resnet_weights_option = file_option(
     "--resnet-weights",
@@ -43,9 +43,8 @@ seed_option = click.option(
 micro_batch_option = click.option(
     "--micro-batch",
     type=click.IntRange(1),
-    default=64,
-    help="Number of images to generate at a time. This affects rounding, so it is recorded on the chain. The "
-    "default is reduced for images over 128 pixels a side, and when `produce` makes only a few portraits.",
+    help="Number of images to generate at a time. This affects rounding, so it is recorded on the chain. "
+    "[default: 64, or fewer for images over 128 pixels a side, and when `produce` makes only a few portraits]",
 )
 training_holdout_option = click.option(
     "--holdout-share",
@@ -74,13 +73,6 @@ checkpoint_images_option = click.option(
 )
 
 
-def batch_seed(given: str | None) -> bytes:
-    """Return the 32-byte seed from which images are generated: parsed from `--seed`, or random if that was not given."""
-    from facechain.gan.model.latents import parse_seed
-
-    return secrets.token_bytes(32) if given is None else parse_seed(given)
-
-
 def load_faces(
     path: Path,
     resolution: int | None,
@@ -106,39 +98,8 @@ def load_faces(
     if people is PeopleRule.TABLES_OR_FOLDERS:
         faces = faces.named_by(people)
     if not quiet:
-        report_ingest_statistics(faces.source, faces.census)
+        PRINTED.census(faces.source, faces.census)
     return faces
-
-
-def warn_if_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
-    """Warn if the generator at `checkpoint` comes from a training run that was stopped early."""
-    if checkpoint is None or not loaded.missing_images:
-        return
-    from facechain.gan.faces.load_generator import run_folder
-    from facechain.gan.model.checkpoints import checkpoint_folder, newest_state
-
-    if loaded.config.privacy.active:
-        from facechain.gan.training.dp.secret_noise import SecretFolder
-
-        if SecretFolder.of(checkpoint).read() is None:
-            return  # the run cannot be resumed: its privacy budget is spent, or its folder is missing
-    seen, all_images = loaded.images_seen, loaded.images_seen + loaded.missing_images
-    newest = newest_state(run_folder(loaded.path))
-    if newest is not None and newest.parent != checkpoint_folder(newest.parents[2], seen):
-        say(f"the generator is an earlier checkpoint: it has seen {seen:,} of {all_images:,} images")
-        return
-    say(
-        f"the generator's training is unfinished: it has seen {seen:,} of {all_images:,} images (continue with "
-        "`facechain train --resume`)"
-    )
-
-
-def report_ingest_statistics(source: str, census: "IngestStatistics") -> None:
-    """Report on stderr how many images of a data set were used, and how many were skipped and why."""
-    summary, *remarks = census.lines()
-    (say if census.left_out else say_detail)(f"{source}: {summary}")
-    for line in remarks:
-        say(f"{source}: {line}")
 
 
 def show(result: dict[str, object], *, as_json: bool) -> None:

@@ -8,7 +8,7 @@ import click
 from click.core import ParameterSource
 
 from facechain.cli.common.clustering_options import clustering_options
-from facechain.cli.common.generator_options import report_ingest_statistics
+from facechain.cli.common.generator_options import PRINTED
 from facechain.cli.common.options import LongNameOption, examples, folder_option, json_option, path_option
 from facechain.cli.common.output import emit, say_warning
 from facechain.cli.common.progress import progress_bar
@@ -147,7 +147,7 @@ def _open_images(images: Path) -> "StoredImages":
     with progress_bar(None, "decode") as advance:
         stored = open_stored_images(images, advance=advance)
     if stored.faces.census.found:
-        report_ingest_statistics(images.name, stored.faces.census)
+        PRINTED.census(images.name, stored.faces.census)
     return stored
 
 

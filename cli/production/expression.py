@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from facechain.cli.common.generator_options import (
+    PRINTED,
     checkpoint_images_option,
     device_option,
-    report_ingest_statistics,
     resnet_weights_option,
     show,
 )
@@ -384,7 +384,7 @@ def predict(
     loaded = _open_classifier(classifier)
     with progress_bar(None, "decode") as advance:
         faces = open_images(images, resolution=loaded.config.classifier.resolution, progress=advance)
-    report_ingest_statistics(faces.source, faces.census)
+    PRINTED.census(faces.source, faces.census)
     if warning := framing_warning(faces):
         say_warning(warning)
     if target is not None:
@@ -451,7 +451,7 @@ def _load(
         )
     if for_training:
         faces = with_selection(faces)
-    report_ingest_statistics(path.name, faces.census)
+    PRINTED.census(path.name, faces.census)
     return faces
 
 

@@ -5,13 +5,14 @@ from typing import Final
 
 import click
 
-from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options
-from facechain.cli.common.generator_options import batch_seed, seed_option
+from facechain.cli.common.generator_choice import generator_choice_options
+from facechain.cli.common.generator_options import seed_option
 from facechain.cli.common.options import bundle_options, examples, json_option, path_option
 from facechain.cli.common.output import emit_report, facts
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.display import counted
+from facechain.gan.generator_choice import GeneratorChoice, batch_seed
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 _NOT_REGISTERED: Final = (

@@ -3,16 +3,15 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.declared_model_options import model_options
-from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options, is_given
-from facechain.cli.common.generator_options import batch_seed, seed_option
+from facechain.cli.common.generator_choice import generator_choice_options
+from facechain.cli.common.generator_options import seed_option
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import (
     LongNameOption,
@@ -27,7 +26,7 @@ from facechain.cli.common.options import (
     usual_key_option,
     wait_options,
 )
-from facechain.cli.common.output import say, say_warning
+from facechain.cli.common.output import say_warning
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import yes_option
 from facechain.cli.common.ray_options import EngineOptions, engine_options
@@ -44,10 +43,16 @@ from facechain.cli.common.watermark_options import watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
-from facechain.media.disclosure import Disclosure
+from facechain.gan.producer_options import (
+    FALSE_MATCH_RATE,
+    HOLDOUT_SHARE,
+    BatchOptions,
+    FilterOptions,
+    SourceOptions,
+    producer_setup,
+)
 from facechain.node.settings.known_network import known_network
 
-from .image_source import SourceOptions
 from .producer_node import (
     schedule_options,
 )
@@ -57,74 +62,19 @@ if TYPE_CHECKING:
 
     from facechain.cli.common.certificate_options import MarkSigner
     from facechain.cli.common.watermark_options import WatermarkChoice
-    from facechain.gan.batch.provenance import ProduceOptions
     from facechain.gan.batch.source import BatchSource
-    from facechain.gan.clusters.clustering import ClusteringOptions
-    from facechain.gan.filtering.build_release_filter import ReferenceFaces
     from facechain.gan.producer_setup import ProducerSetup
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
     from facechain.system.data_dir import DataDir
 
-STORE_FOLDER = "images"
-CLUSTERING_SEED = "0"
-"""Seeds the clustering of a batch that has no seed of its own, as it does by default in `facechain cluster`."""
-_NAME_REFERENCE = "specify the training set with --reference FACES"
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FilterOptions:
-    """The options for rejecting generated images that resemble a real training face.
+class SubmittedBatchOptions(BatchOptions):
+    """The options of a batch, with those that only its submission needs."""
 
-    `faces` is the path of the training data set. With None, the generator's run says where that is.
-    """
-
-    faces: Path | None
-    filter_kind: str
-    false_match_rate: float
-    holdout_share: float
-    recognizer: Path | None
-
-    def __post_init__(self) -> None:
-        if self.recognizer is not None and self.filter_kind != "pixels":
-            raise UsageError(
-                "--recognizer cannot be combined with --filter face", advice="use only one of them"
-            )
-
-    def for_source(self, source: "BatchSource", detector: Path | None) -> "ReferenceFaces | None":
-        options: dict[str, Any] = {
-            "kind": self.filter_kind,
-            "false_match_rate": self.false_match_rate,
-            "holdout_share": self.holdout_share,
-            "recognizer": self.recognizer,
-            "detector": detector,
-        }
-        if self.faces is not None:
-            return source.reference_faces(self.faces, **options)
-        reference = source.default_reference(**options)
-        if reference is None and (self.recognizer is not None or self.filter_kind != "pixels"):
-            option = "--recognizer" if self.recognizer else f"--filter {self.filter_kind}"
-            raise UsageError(f"{option} has no faces to compare with", advice=_NAME_REFERENCE)
-        return reference
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BatchOptions:
-    """The options that define the batch of images: its size, seed and clustering, and whether it is private."""
-
-    count: int
-    first: int
-    seed: str | None
-    clustering: "ClusteringOptions"
-    private: bool
-    encrypt: bool
-    publish_labels: bool
-    publish_model: bool
-    model_statement: str | None
-    title: str | None
     no_objects: bool
     replaces: str | None = None
-    disclose: frozenset[str] = frozenset()
     yes: bool = False
 
     def request(self, key: str, wait: int) -> SubmitRequest:
@@ -139,40 +89,12 @@ class BatchOptions:
             yes=self.yes,
         )
 
-    def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
-        """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
-        from facechain.gan.batch.provenance import ProduceOptions
-        from facechain.gan.model.latents import looks_random
-
-        loaded, count = source.loaded, self.count
-        if source.available is not None:
-            count = min(count, source.available) if is_given("count") else source.available
-        elif self.first and self.seed is None:
-            raise UsageError(
-                "--first adds people to an earlier batch, so it needs that batch's seed",
-                advice="pass that batch's --seed",
-            )
-        return ProduceOptions(
-            count=count,
-            first=self.first,
-            seed=batch_seed(CLUSTERING_SEED if self.seed is None else self.seed),
-            is_seed_random=self.seed is None or looks_random(self.seed),
-            micro_batch=choice.micro_batch_for(loaded.width, loaded.height, quiet=source.generator is None),
-            portraits=choice.portraits(),
-            clustering=self.clustering,
-            public=not (self.private or self.encrypt),
-            model_statement=self.model_statement,
-            publish_labels=self.publish_labels,
-            publish_model=self.publish_model,
-            title=self.title,
-        )
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProducerOptions:
     """All options that say how batches are made."""
 
-    batch: BatchOptions
+    batch: SubmittedBatchOptions
     origin: SourceOptions
     reference: FilterOptions
     store_url: str | None
@@ -205,44 +127,28 @@ class ProducerOptions:
         from facechain.client.submitting.outbox.seed_uses import uses_before_producing
         from facechain.client.submitting.outbox.store import Outbox
         from facechain.client.submitting.upkeep.folder_draft import draft_of_folder
-        from facechain.gan.batch.imagestore import ImageStore
-        from facechain.gan.producer_setup import ProducerSetup
-        from facechain.media.dataset.seed_store import SeedStore
 
-        batch, choice, cluster = self.batch, self.origin.choice, self.cluster
-        watermarks = self.watermark.open()
-        store = ImageStore(self.store_url or str(data_dir.root / STORE_FOLDER))
-        source = self.origin.open(
-            is_model_registered=batch.model_statement is not None,
+        outbox, watermarks = Outbox.of(data_dir), self.watermark.open()
+        setup = producer_setup(
+            data_dir,
+            self.batch,
+            self.origin,
+            self.reference,
+            store_url=self.store_url,
             begun_with=begun_with,
-            is_published=batch.publish_model,
-            discloses_measurements=Disclosure.MEASUREMENTS in batch.disclose,
+            rename=partial(with_public_names, outbox, known_network(data_dir)),
         )
-        outbox, is_model_chosen = Outbox.of(data_dir), source.model is not None
-        stages = with_public_names(
-            outbox, known_network(data_dir), source.stages, is_model_chosen=is_model_chosen
-        )
-        source = replace(source, stages=stages)
-        marker = partial(_marker, self.mark_signer, source, data_dir, key, watermarks)
-        return ProducerSetup(
-            source=source,
-            options=batch.options(source, choice),
-            seeds=SeedStore(folder=data_dir.seeds),
-            draws_seeds=batch.seed is None,
-            reference=self.reference.for_source(source, batch.clustering.detector),
-            store=store,
-            device=choice.device,
-            fits_micro_batch=not is_given("micro_batch"),
+        marker = partial(_marker, self.mark_signer, setup.source, data_dir, key, watermarks)
+        return replace(
+            setup,
             predicts_expressions=self.expression,
             open_marker=marker if self.is_marked else None,
             watermarks=watermarks,
-            is_on_ray=cluster.engine == "ray",
-            ray_address=cluster.ray_address,
-            workers=cluster.workers,
-            names_folder=data_dir.names,
+            is_on_ray=self.cluster.engine == "ray",
+            ray_address=self.cluster.ray_address,
+            workers=self.cluster.workers,
             submitted_uses=partial(uses_before_producing, data_dir, api),
             find_submitted=partial(draft_of_folder, outbox),
-            on_message=say,
         )
 
 
@@ -265,7 +171,9 @@ def _marker(
     return open_marker(signer, origin, data_dir, watermarks)
 
 
-def check_options(batch: BatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir") -> None:
+def check_options(
+    batch: SubmittedBatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir"
+) -> None:
     """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
     from facechain.gan.provenance_records import is_statement_id
 
@@ -355,8 +263,7 @@ _OPTIONS: Final = (
     click.option(
         "--count",
         type=click.IntRange(1),
-        default=1_000,
-        help="Number of images in the batch. With --images, the default is all of them.",
+        help="Number of images in the batch. [default: 1000, or all those of --images]",
     ),
     click.option(
         "--first",
@@ -408,13 +315,13 @@ _OPTIONS: Final = (
     click.option(
         "--false-match-rate",
         type=float,
-        default=1e-5,
+        default=FALSE_MATCH_RATE,
         help="Fraction of pairs of different people that the release filter may mistake for a match.",
     ),
     click.option(
         "--holdout-share",
         type=click.FloatRange(0, 0.9),
-        default=0.125,
+        default=HOLDOUT_SHARE,
         help="Fraction of people used to calibrate the release filter's threshold. The filter still compares "
         "against all faces.",
     ),
@@ -511,7 +418,7 @@ _OPTIONS: Final = (
     seed_option,
     verbose_receipt_option,
     json_option,
-    bundle_options("batch", BatchOptions),
+    bundle_options("batch", SubmittedBatchOptions),
     bundle_options("reference", FilterOptions),
     bundle_options("origin", SourceOptions),
     bundle_options("options", ProducerOptions),

@@ -9,7 +9,6 @@ from facechain.cli.output_formatting.submission import brief_receipt_lines, rece
 from facechain.consensus.base.display import counted
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import CLUSTERING_FOLDER, MEDOIDS_FILE
-from facechain.media.dataset.published_model import RISKS
 
 if TYPE_CHECKING:
     from facechain.client.submitting.receipts import SubmissionReceipt
@@ -18,12 +17,8 @@ if TYPE_CHECKING:
 
 
 def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
-    """Print a summary of the reference faces and any warnings, and return the warnings.
-
-    The warnings concern the model, the release filter, the expressions and the space for the batch `out`.
-    """
-    options, reference = producer.description.options, producer.description.reference
-    warnings = [RISKS] if options.publish_model else []
+    """Print a summary of the reference faces and any warnings about the batch `out`, and return the warnings."""
+    reference = producer.description.reference
     if reference is None or producer.release_filter is None:
         # Only the built-in generators have a card that says how close their faces come to real ones.
         (say_detail if _is_built_in(producer) else say)(
@@ -37,13 +32,7 @@ def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
             say(f"release filter: {coverage.text}")
         if form := producer.release_filter.facts().get("recognizer_input"):
             say(f"the recogniser works best with this input: {form}")
-        warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
-    if producer.framing_warning:
-        warnings.append(producer.framing_warning)
-    if producer.expression_warning:
-        warnings.append(producer.expression_warning)
-    if store_warning := producer.store_warning(out):
-        warnings.append(store_warning)
+    warnings = producer.warnings(out)
     for warning in warnings:
         say_warning(warning)
     return warnings

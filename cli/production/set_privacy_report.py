@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.cli.common.generator_options import report_ingest_statistics
+from facechain.cli.common.generator_options import PRINTED
 from facechain.cli.common.output import columns, emit, facts, say, say_warning
 from facechain.consensus.base.steps import Step
 
@@ -55,7 +55,7 @@ def check_set(
             false_match_rate=false_match_rate,
             on_progress=progress,
         )
-        report_ingest_statistics(data.name, real.census)
+        PRINTED.census(data.name, real.census)
         report = report_on_set(folder, real, sheet, progress)
     emit(report.to_json(), as_json=as_json, lines=_lines(report, verbose=verbose))
     for warning in report.warnings:

@@ -19,6 +19,7 @@ from typing import IO, TYPE_CHECKING, TypeVar, cast
 
 import numpy as np
 
+from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.clusters.clustering import (
     WITHHELD,
@@ -45,7 +46,7 @@ from facechain.gan.provenance_records import (
     training_record,
 )
 from facechain.media.dataset.generator_verdict import GeneratorVerdict
-from facechain.media.dataset.layout import CLUSTERING_FOLDER
+from facechain.media.dataset.layout import CLUSTERING_FOLDER, IMAGES, MEDOIDS_FILE
 from facechain.media.errors import MarkError
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
@@ -63,6 +64,7 @@ from .folder import (
     check_new,
     join_encoded,
     read_image_files,
+    read_records,
     write_image_files,
     write_records,
 )
@@ -86,9 +88,13 @@ STORED_AT_ONCE = 1_024
 """How many finished files are handed to the image store between two reports of progress."""
 
 
+@short_repr("path", "count", "clusters", "terms")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProducedBatch:
-    """The path of a batch that `produce` wrote, with counts of the images that it kept and dropped."""
+    """A batch folder that `produce` wrote, with counts of the images that it kept and dropped.
+
+    It can be used as a path, and a notebook shows it as a sheet of its clusters' faces.
+    """
 
     path: Path
     count: int
@@ -104,17 +110,28 @@ class ProducedBatch:
     next_first: int | None = None
     """The generator index from which a further batch of this seed has only new people. None for a folder."""
     seed: bytes | None = field(default=None, repr=False)
-    """The batch's seed, if it has one and a `BatchProducer` made it."""
+    """The batch's seed, if it has one."""
     device: str | None = None
     """The kind of device that generated the images. None for a folder."""
     blank: Sequence[str] = ()
     """The files of a folder that were dropped because they have a single colour."""
     names_file: str | None = None
-    """Where a `BatchProducer` kept the names that a private batch from a folder omits."""
+    """The file that keeps the names that a private batch from a folder omits."""
     without_face: Sequence[str] = ()
     """The images that passed a filter with a recogniser by their pixels alone, because no face was found in them."""
     published_labels: Sequence[str] = ()
     """The columns that the author's node is to hand out."""
+
+    def __fspath__(self) -> str:
+        return str(self.path)
+
+    @property
+    def images(self) -> list[Path]:
+        """The image files, in the batch's order."""
+        return [self.path / IMAGES / image_name(record.generator_index) for record in read_records(self.path)]
+
+    def _repr_png_(self) -> bytes:
+        return (self.path / CLUSTERING_FOLDER / MEDOIDS_FILE).read_bytes()
 
 
 def produce(

@@ -42,6 +42,7 @@ from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE
+from facechain.media.dataset.published_model import RISKS
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.system.files.synced import sync_tree
 from facechain.system.workers.worker_calls import WorkerCalls
@@ -124,6 +125,18 @@ class BatchProducer:
             return None
         loaded, count = self.source.loaded, self.description.options.count
         return space_warning(self.settings.store, out, count=count, width=loaded.width, height=loaded.height)
+
+    def warnings(self, out: Path) -> list[str]:
+        """Return the warnings about the model, the release filter, the expressions and the space for the batch `out`."""
+        of_filter = () if self.release_filter is None else self.release_filter.warnings
+        found = (
+            RISKS if self.description.options.publish_model else None,
+            *(f"release filter: {warning}" for warning in of_filter),
+            self.framing_warning,
+            self.expression_warning,
+            self.store_warning(out),
+        )
+        return list(filter(None, found))
 
     def with_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: OpenProgress = lambda *_: None

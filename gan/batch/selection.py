@@ -29,7 +29,7 @@ BLANK_LEVELS = 4
 """An image is blank if no colour channel varies by more than this. Safety checkers write black images."""
 
 
-Progress = Callable[[str, int, int], None]
+Progress = Callable[[str, int, int], object]
 """A progress callback that receives the step's name, the amount done and the total."""
 
 

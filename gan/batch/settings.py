@@ -1,6 +1,6 @@
 """Defines the settings that say how batches are made, as opposed to which images they contain.
 
-To add a setting, add a field here and set it in `cli/production/produce_options.py`. Every layer passes on the
+To add a setting, add a field here and set it in `producer_options.producer_setup`, or in the command. Every layer passes on the
 whole object. An option that changes a batch's images belongs in `ProduceOptions` instead, which is saved with a run.
 """
 

@@ -10,6 +10,7 @@ import pytest
 from PIL import Image
 
 from facechain.client import ImageDataset, NodeClient, UsageError
+from facechain.gan import produce
 from support.chain import SUBMITTER
 from support.submitting import images, produced
 
@@ -60,3 +61,13 @@ def test_rows_that_lead_elsewhere_are_ignored_and_gaps_are_filled(tmp_path):
 def test_other_folder_is_a_usage_error(tmp_path):
     with pytest.raises(UsageError, match="`produce` or `fetch`"):
         ImageDataset(images(tmp_path / "plain", 1))
+
+
+def test_spawned_workers_load_every_image(tmp_path):
+    from torch.utils.data import DataLoader
+
+    data_set = ImageDataset(produce(tmp_path / "batch", count=4, data_dir=tmp_path / "data"))
+    loader = DataLoader(data_set, batch_size=4, num_workers=1, multiprocessing_context="spawn")
+    ((pixels, labels),) = loader
+    assert np.array_equal(pixels, [item for item, _ in data_set])
+    assert labels["cluster"].tolist() == [item["cluster"] for item in data_set.labels]

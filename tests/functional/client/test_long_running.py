@@ -93,3 +93,13 @@ def test_manuals_service_outlasts_a_restart_with_a_new_token(server):
                 assert post(port, "/audits", first)[1]["result"] == "verified"
         finally:
             uvicorn.kill()
+
+
+def test_the_manuals_first_lines_make_register_prove_and_load_portraits(server):
+    assert len(BLOCKS[0].splitlines()) <= 10
+    Path("example.py").write_text(BLOCKS[0] + "print(*(len(pixels) for pixels, _ in loader))\n")
+    with server.running():
+        done = subprocess.run([sys.executable, "example.py"], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    proven, sizes = done.stdout.splitlines()
+    assert (proven, sum(map(int, sizes.split()))) == ("proven synthetic: True", 1000)

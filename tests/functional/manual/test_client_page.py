@@ -14,7 +14,7 @@ from support.pictures import make_picture
 DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "client.md").read_text(encoding="utf-8")
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-EXAMPLES = [block for block in BLOCKS if "FastAPI" not in block]
+EXAMPLES = [block for block in BLOCKS[1:] if "FastAPI" not in block]
 """`functional/client/test_long_running.py` runs the others."""
 PICTURES = {f"{number}.png": make_picture(number) for number in range(1, 4)}
 

@@ -58,7 +58,7 @@ def result(tmp_path_factory):
     home = tmp_path_factory.mktemp("home")
     write_tree(home / "faces", {"1.png": image(1), "2.png": image(2)})
     write_tree(home / "more", {"3.png": image(3)})
-    example = re.search("```python\n(.*?)```", CLIENT_PAGE.read_text(), re.DOTALL)[1]
+    example = re.search("## Scripts.*?```python\n(.*?)```", CLIENT_PAGE.read_text(), re.DOTALL)[1]
     key = 'read_key(next(Path.home().rglob("publisher.pem")))'
     (home / "example.py").write_text(re.sub(r"read_key\(.*", key, example))
     own_processes = ("unshare", "--pid", "--kill-child", "--mount-proc")
