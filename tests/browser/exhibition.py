@@ -59,6 +59,7 @@ class Exhibition:
             range(2 * FEW, 3 * FEW),
             "--publish-folder",
             "--title=Folder",
+            "--yes",
             "--terms=CC0",
             readme=README,
             folders=("cats", "dogs", f"other animals/{'LongWord' * 6}"),
