@@ -17,7 +17,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.node_requests import NodeBusy
 from facechain.client.base.retries import RequestSize
 from facechain.media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import encode_as_registered
 from facechain.media.portraits.recipe import (
     CannotRegenerate,
     PortraitRecipe,
@@ -144,7 +144,7 @@ async def _generate_lacking(
 
     def render(step: Sequence[BatchMember]) -> list[tuple[bytes, bytes]]:
         indices = [image.record.generator_index for image in step]
-        return list(map(_hash_and_encode, render_portrait_group(recipe, indices)))
+        return list(map(_hash_and_encode, render_portrait_group(recipe, indices), step))
 
     def generate(step: Sequence[BatchMember]) -> None:
         for image, result in zip(step, render(step), strict=True):
@@ -159,8 +159,8 @@ async def _generate_lacking(
     await _in_parallel(lambda step: in_thread(generate, step), steps, usable_cores())
 
 
-def _hash_and_encode(pixels: Pixels) -> tuple[bytes, bytes]:
-    return pixel_hash(pixels), encode_png(pixels.to_array())
+def _hash_and_encode(pixels: Pixels, image: BatchMember) -> tuple[bytes, bytes]:
+    return pixel_hash(pixels), encode_as_registered(pixels.to_array(), image.record.file_hash)
 
 
 def _steps(images: Sequence[BatchMember], size: int = IMAGES_PER_STEP) -> Iterator[Sequence[BatchMember]]:

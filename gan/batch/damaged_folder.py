@@ -10,12 +10,13 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, Protocol
 
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.errors import BatchFolderError
+from facechain.gan.faces.generation import ImageObject, describe_object, image_name
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
 from facechain.media.dataset.layout import (
@@ -31,10 +32,14 @@ from facechain.media.dataset.layout import (
     REGISTRATION_FILE,
 )
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.pixels.pixel_hashing import decode_image
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.system.files.cut_short import is_cut_short
 from facechain.system.files.synced import sync_files, sync_tree
+from facechain.system.resources import usable_cores
+from facechain.system.workers.worker_calls import map_in_threads
 
-from .folder import start_building
+from .folder import EncodedImages, start_building
 from .imagestore import ImageStore
 
 _PNG_START: Final = b"\x89PNG"
@@ -148,6 +153,33 @@ class DamagedFolder:
             shutil.rmtree(building, ignore_errors=True)
         if is_damaged(self.path):
             raise self._refusal("some of its files have been modified, or are not produced by this command")
+
+    def in_own_encoding(self, building: Path, encoded: EncodedImages) -> EncodedImages:
+        """Rewrite the images in `building` in the standard encoding, if what is left of this batch differs from them.
+
+        Return their hashes. `repairing` then decides whether it is the same batch.
+        """
+        names = [Path(IMAGES, image_name(index)) for index in encoded.indices]
+        if self.manifest_hash is not None:
+            is_own = self.manifest_hash == sha256(encoded.manifest())
+        else:
+            is_own = self._agrees_with(Path(MANIFEST_FILE), encoded.manifest()) and all(
+                self._agrees_with(name, (building / name).read_bytes()) for name in names
+            )
+        if is_own:
+            return encoded
+
+        def rewrite(name: Path) -> ImageObject:
+            data = encode_png(decode_image((building / name).read_bytes()).to_array(), PngEncoding.STANDARD)
+            (building / name).write_bytes(data)
+            return describe_object(data)
+
+        return replace(encoded, objects=tuple(map_in_threads(rewrite, names, threads=usable_cores())))
+
+    def _agrees_with(self, name: Path, whole: bytes) -> bool:
+        """Return whether the folder's file `name` is `whole`, is its beginning, or is missing."""
+        found = (self.path / name).read_bytes() if (self.path / name).is_file() else b""
+        return found == whole or is_cut_short(found, whole)
 
     def _is_lost(self, name: Path, building: Path) -> bool:
         old = self.path / name

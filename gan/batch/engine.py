@@ -22,6 +22,7 @@ from facechain.gan.data.datasets import Pixels
 from facechain.gan.existing_images.image_folder import FolderReader
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.filtering.release_filter import ReferenceFilter, ReleaseFilter
+from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.resources import usable_cores
 from facechain.system.workers.worker_calls import WorkerCalls
 
@@ -58,7 +59,9 @@ class Engine(Protocol):
         order.
         """
 
-    def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
+    def encode(
+        self, indices: Sequence[int], images: Pixels, encoding: PngEncoding, on_done: OnDone
+    ) -> EncodedImages:
         """Encode images (N, H, W, 3) as PNG, hash the files, and save them in the image store if there is one.
 
         `on_done` is called with the number of images finished since its last call.
@@ -110,9 +113,16 @@ class LocalEngine:
             accepted = apply_release_filter(self._filter, images)
         return Candidates(block=block, images=images, accepted=accepted, computed_by=self._renderer.facts)
 
-    def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
+    def encode(
+        self, indices: Sequence[int], images: Pixels, encoding: PngEncoding, on_done: OnDone
+    ) -> EncodedImages:
         encoded = encode_images(
-            indices, images, on_image=lambda: on_done(1), threads=usable_cores(), calls=self._calls
+            indices,
+            images,
+            encoding=encoding,
+            on_image=lambda: on_done(1),
+            threads=usable_cores(),
+            calls=self._calls,
         )
         self.store(encoded.files)
         return encoded
@@ -140,7 +150,9 @@ class MarkingEngine:
     def candidates(self, blocks: range) -> Iterator[Candidates]:
         return self._engine.candidates(blocks)
 
-    def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
+    def encode(
+        self, indices: Sequence[int], images: Pixels, encoding: PngEncoding, on_done: OnDone
+    ) -> EncodedImages:
         """Encode images as PNG files with provenance metadata, and return the files with their hashes.
 
         If this engine was given an image store, the files are also saved there.
@@ -148,6 +160,7 @@ class MarkingEngine:
         encoded = encode_images(
             indices,
             images,
+            encoding=encoding,
             on_image=lambda: on_done(1),
             mark=self._mark,
             threads=usable_cores(),

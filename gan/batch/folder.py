@@ -31,7 +31,7 @@ from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import pixel_hash
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file
 from facechain.system.files.synced import make_folders, sync_tree
 from facechain.system.workers.worker_calls import WorkerCalls, map_in_threads
@@ -97,6 +97,7 @@ def encode_images(
     indices: Sequence[int],
     images: Pixels,
     *,
+    encoding: PngEncoding = PngEncoding.STANDARD,
     on_image: Callable[[], object] = lambda: None,
     mark: Mark | None = None,
     threads: int = 1,
@@ -111,7 +112,9 @@ def encode_images(
     threads = threads if height * width >= THREADED_PIXELS else 1
     spread = partial(map_in_threads, threads=threads) if calls is None else calls.map
     done: list[_EncodedImage] = []
-    for image in itertools.chain.from_iterable(spread(_encode_piece, pieces(images))):
+    for image in itertools.chain.from_iterable(
+        spread(partial(_encode_piece, encoding=encoding), pieces(images))
+    ):
         done.append(image if mark is None else image.with_file(mark(image.file)))
         on_image()
     return EncodedImages(
@@ -135,12 +138,11 @@ class _EncodedImage(NamedTuple):
         return self._replace(file=file, described=describe_object(file))
 
 
-def _encode_piece(images: Pixels) -> list[_EncodedImage]:
+def _encode_piece(images: Pixels, encoding: PngEncoding) -> list[_EncodedImage]:
+    files = (encode_png(pixels, encoding) for pixels in images)
     return [
         _EncodedImage(file, describe_object(file), pixel_hash(DecodedImage.from_array(pixels)), perceptual)
-        for pixels, file, perceptual in zip(
-            images, map(encode_png, images), perceptual_hashes(images), strict=True
-        )
+        for pixels, file, perceptual in zip(images, files, perceptual_hashes(images), strict=True)
     ]
 
 

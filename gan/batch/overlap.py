@@ -20,6 +20,7 @@ from facechain.gan.clusters.face_attributes import FaceFeatures
 from facechain.gan.clusters.feature_space import Floats
 from facechain.gan.clusters.image_features import Features
 from facechain.gan.faces.image_workers import FEATURE_PIXELS, pieces
+from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.resources import usable_cores
 from facechain.system.workers.worker_calls import WorkerCalls
 
@@ -41,7 +42,8 @@ class DescribedFaces:
 class Overlap:
     """A thread that writes the files of the images passed to `add` into `folder`. Call `close` after use."""
 
-    def __init__(self, folder: Path, spool: ImageSpool, calls: WorkerCalls) -> None:
+    def __init__(self, folder: Path, spool: ImageSpool, calls: WorkerCalls, encoding: PngEncoding) -> None:
+        self._encoding = encoding
         self._folder, self._spool, self._calls = folder, spool, calls
         self._changed = Condition()
         self._indices: list[int] = []
@@ -100,7 +102,12 @@ class Overlap:
                         self._check_cancelled()
                         self._rows.append(rows)
                 encoded = encode_images(
-                    indices[chunk], pixels, on_image=self._count, threads=usable_cores(), calls=self._calls
+                    indices[chunk],
+                    pixels,
+                    encoding=self._encoding,
+                    on_image=self._count,
+                    threads=usable_cores(),
+                    calls=self._calls,
                 )
                 write_image_files(self._folder, encoded, self._check_cancelled)
                 parts.append(replace(encoded, files=()))

@@ -48,6 +48,7 @@ from facechain.gan.provenance_records import (
 from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import CLUSTERING_FOLDER, IMAGES, MEDOIDS_FILE
 from facechain.media.errors import MarkError
+from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.system.files.synced import close_to_others, make_folders
@@ -203,6 +204,10 @@ class BatchJob:
         """The folder that the images are taken from, or None if they are generated."""
         return self.loaded if isinstance(self.loaded, ImageFolder) else None
 
+    @property
+    def encoding(self) -> PngEncoding:
+        return PngEncoding.for_new_files(are_portraits=self.options.portraits is not None)
+
     def write(
         self, out: Path, *, run: UnfinishedRun | None = None, damaged: DamagedFolder | None = None
     ) -> ProducedBatch:
@@ -222,7 +227,7 @@ class BatchJob:
             folder = stack.enter_context(building)
             if not self.options.public:
                 close_to_others(folder)
-            batch = self._steps(folder, engine, spool, log)
+            batch = self._steps(folder, engine, spool, log, damaged)
             if run is not None:
                 run.save_written(
                     folder, {name: value for name, value in asdict(batch).items() if name != "path"}
@@ -231,7 +236,14 @@ class BatchJob:
         self.on_progress("save to disk", 1, 1)
         return replace(batch, path=out)
 
-    def _steps(self, folder: Path, engine: Engine, spool: ImageSpool, log: IO[bytes] | None) -> ProducedBatch:
+    def _steps(
+        self,
+        folder: Path,
+        engine: Engine,
+        spool: ImageSpool,
+        log: IO[bytes] | None,
+        damaged: DamagedFolder | None,
+    ) -> ProducedBatch:
         """Run the steps of the paper's method in order. Submitting the folder is left to the caller.
 
         1. Generate faces, and drop duplicates and those that are too close to a real face.
@@ -247,6 +259,8 @@ class BatchJob:
             encoded = self._encode_and_store(folder, engine, selection)
         else:
             self._store(folder, cast("LocalEngine", engine), selection)
+        if damaged is not None and self.encoding is not PngEncoding.STANDARD:
+            encoded = damaged.in_own_encoding(folder, encoded)
         return self._write_records(folder, selection, self._wait_for(clusters), encoded)
 
     def _check(self, out: Path, *, is_new: bool) -> None:
@@ -290,7 +304,7 @@ class BatchJob:
         """Select the images. Return them with their hashes and attributes, if those were computed meanwhile."""
         if not self._can_overlap(engine):
             return self._select(engine, spool, log), None, None
-        with closing(Overlap(folder, spool, self.calls)) as overlap:
+        with closing(Overlap(folder, spool, self.calls, self.encoding)) as overlap:
             return self._select(engine, spool, log, overlap), *overlap.finish(self.on_progress)
 
     def _can_overlap(self, engine: Engine) -> bool:
@@ -428,7 +442,8 @@ class BatchJob:
         advance(0)
         for chunk in chunks(selection.images):
             indices = selection.indices[chunk]
-            encoded = engine.encode(indices, self._watermarked(indices, selection.images[chunk]), advance)
+            images = self._watermarked(indices, selection.images[chunk])
+            encoded = engine.encode(indices, images, self.encoding, advance)
             write_image_files(folder, encoded)
             parts.append(replace(encoded, files=()))
         return join_encoded(parts)

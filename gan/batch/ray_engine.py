@@ -24,6 +24,7 @@ from facechain.gan.existing_images.image_folder import FolderReader
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.portrait_options import PortraitOptions
 from facechain.gan.filtering.release_filter import ReleaseFilter
+from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.errors import ExplainedError
 from facechain.system.files.synced import make_folders
 from facechain.system.files.temporary import temporary_file
@@ -167,7 +168,9 @@ class RayEngine:
             "the Ray cluster has no GPU", advice="add a worker with a GPU, or use --device cpu"
         )
 
-    def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
+    def encode(
+        self, indices: Sequence[int], images: Pixels, encoding: PngEncoding, on_done: OnDone
+    ) -> EncodedImages:
         import ray
 
         step = min(ENCODE_IMAGES, -(-len(indices) // (self._workers or cluster_cores())))
@@ -176,7 +179,7 @@ class RayEngine:
         pending = {}
         for start in starts:
             part = slice(start, start + step)
-            pending[encode(self._work, indices[part], images[part])] = start
+            pending[encode(self._work, indices[part], images[part], encoding)] = start
         encoded: dict[int, EncodedImages] = {}
         while pending:
             (ready, *_), _ = ray.wait(list(pending))
@@ -263,8 +266,10 @@ def _render(
     return worker.render(block), worker.shares_store
 
 
-def _encode_part(work: BatchDescription | RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:
-    encoded = encode_images([int(index) for index in indices], images)
+def _encode_part(
+    work: BatchDescription | RayWork, indices: Sequence[int], images: Pixels, encoding: PngEncoding
+) -> EncodedImages:
+    encoded = encode_images([int(index) for index in indices], images, encoding=encoding)
     if work.store_url is not None:
         ImageStore(work.store_url).put_all(encoded.files)
     return encoded

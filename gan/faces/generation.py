@@ -28,7 +28,7 @@ from facechain.media.dataset.layout import MANIFEST_FILE
 from facechain.media.dataset.people import portrait_columns
 from facechain.media.dataset.table import FILE_NAME, write_metadata
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.system.files.atomic_write import write_atomically
 from facechain.system.files.synced import make_folders, sync_files
 from facechain.system.resources import spare_memory_bytes, usable_cores
@@ -265,13 +265,17 @@ def _delete(paths: Sequence[Path]) -> None:
 
 
 def _encode_piece(
-    piece: Sequence[tuple[int, Pixels]], *, copies: CopyOptions, kept_in: Path | None
+    piece: Sequence[tuple[int, Pixels]], *, copies: CopyOptions, encoding: PngEncoding, kept_in: Path | None
 ) -> list[tuple[int, bytes, ImageObject]]:
     """Encode and hash numbered images. With `kept_in`, return that folder's complete files of them instead."""
     files = []
     for index, original in piece:
         pixels = original if copies == UNCHANGED else make_copy(original, options=copies)
-        data = encode_png(pixels) if kept_in is None else kept_image(kept_in / image_name(index), pixels)
+        data = (
+            encode_png(pixels, encoding)
+            if kept_in is None
+            else kept_image(kept_in / image_name(index), pixels)
+        )
         if data is not None:
             files.append((index, data, describe_object(data)))
     return files
@@ -284,7 +288,8 @@ def _encoded(
     pixels = max(renderer.image_pixels * (4 if copies.border else 1), (copies.size or 0) ** 2)
     images = renderer.render(indices)
     pieces = iter(lambda: list(itertools.islice(images, max(1, PIECE_PIXELS // pixels))), [])
-    encode = partial(_encode_piece, copies=copies, kept_in=kept_in)
+    encoding = PngEncoding.for_new_files(are_portraits=renderer.portraits is not None)
+    encode = partial(_encode_piece, copies=copies, encoding=encoding, kept_in=kept_in)
     with open_workers(pixels) as calls:
         if renderer.facts["device"] == "cpu":
             calls.stay_in_process()  # threads keep up with such a generator

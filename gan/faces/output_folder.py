@@ -31,7 +31,7 @@ from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
 from facechain.media.pixels.limits import ImageRejected
 from facechain.media.pixels.pixel_hashing import decode_image
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import possible_files
 from facechain.media.portraits.options import ATTRIBUTES
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
@@ -70,11 +70,12 @@ def kept_image(path: Path, pixels: Pixels) -> bytes | None:
     Raises:
         ConfigError: the file has another image.
     """
-    found, expected = path.read_bytes(), encode_png(pixels)
-    if found == expected:
-        return found
-    if is_cut_short(found, expected):
-        return None
+    found = path.read_bytes()
+    for expected in possible_files(pixels):
+        if found == expected:
+            return found
+        if is_cut_short(found, expected):
+            return None
     # Another version of the PNG library may have compressed the same pixels.
     with suppress(ImageRejected):
         image = decode_image(found)

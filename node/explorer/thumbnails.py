@@ -15,7 +15,7 @@ from aiohttp import web
 from PIL import Image
 
 from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import encode_as_registered
 from facechain.media.pixels.scaling import reduced
 from facechain.node.api.base.error_responses import ApiProblem, not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore
@@ -210,7 +210,7 @@ async def regenerated_file(request: web.Request) -> web.Response:
     portraits = None if context.objects is None else context.objects.portraits
     portrait = None if portraits is None else await context.reader.run(lambda: portraits.to_show(digest))
     if portraits and portrait and (pixels := await request.app[THUMBNAILS].regenerate(portraits, portrait)):
-        data = await context.reader.run(lambda: encode_png(pixels.to_array()))
+        data = await context.reader.run(lambda: encode_as_registered(pixels.to_array(), digest))
         return web.Response(body=data, content_type="image/png", headers={"Cache-Control": CACHE})
     raise not_found("object-not-available", "this node cannot regenerate that image", got=digest.hex())
 

@@ -23,6 +23,7 @@ import numpy as np
 from facechain.gan.batch.folder import encode_images
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
+from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.resources import usable_cores
 from support.trial import synced_write_ms, trial_network
 
@@ -33,10 +34,11 @@ FLOOR_IMAGES: Final = 512
 def floors_per_second(generator: str) -> tuple[float, float]:
     """Return the rate of generating pixels alone, and that of generating and encoding them."""
     renderer = Renderer(open_any_generator(generator)[0], seed=bytes(32), device="auto")
+    encoding = PngEncoding.for_new_files(are_portraits=renderer.portraits is not None)
     begun = time.perf_counter()
     images = np.stack([image for _, image in renderer.render(range(FLOOR_IMAGES))])
     generated = time.perf_counter()
-    encode_images(range(FLOOR_IMAGES), images, threads=usable_cores())
+    encode_images(range(FLOOR_IMAGES), images, encoding=encoding, threads=usable_cores())
     return FLOOR_IMAGES / (generated - begun), FLOOR_IMAGES / (time.perf_counter() - begun)
 
 

@@ -470,10 +470,10 @@ def _decoded(read: ReadFile) -> AuditedImage | None:
 
 def _portrait_file(recipe: PortraitRecipe, record: Record) -> bytes:
     """Encode a portrait as its producer did. A mark or another version of zlib gives other bytes."""
-    from facechain.media.pixels.png_encoding import encode_png
+    from facechain.media.pixels.png_encoding import encode_as_registered
     from facechain.media.regeneration import render_portrait
 
-    return encode_png(render_portrait(recipe, record.generator_index).to_array())
+    return encode_as_registered(render_portrait(recipe, record.generator_index).to_array(), record.file_hash)
 
 
 def _examined(data: bytes) -> AuditedImage | None:

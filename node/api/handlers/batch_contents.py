@@ -29,7 +29,7 @@ from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.table import FILE_NAME, encode_row
 from facechain.media.dataset.zip_stream import DeflatedFile, ZipStream
 from facechain.media.pixels.pixel_hashing import pixel_hash
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import encode_as_registered
 from facechain.media.portraits.recipe import CannotRegenerate, portrait_recipe
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem
@@ -216,7 +216,10 @@ class BatchContents:
                 )
             with _REGENERATING:
                 portraits = render_portrait_group(recipe, [image.record.generator_index for image in step])
-                files = [encode_png(pixels.to_array()) for pixels in portraits]
+                files = [
+                    encode_as_registered(pixels.to_array(), image.record.file_hash)
+                    for image, pixels in zip(step, portraits, strict=True)
+                ]
             for image, pixels, data in zip(step, portraits, files, strict=True):
                 if pixel_hash(pixels) != image.record.pixel_hash:
                     raise _unavailable(

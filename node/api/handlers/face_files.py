@@ -19,7 +19,7 @@ from facechain.media.pixels.pixel_hashing import (
     decode_image,
     pixel_hash,
 )
-from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.png_encoding import encode_as_registered, encode_png
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.image_store.due.regenerated_portraits import Portrait, RegeneratedPortraits
 
@@ -92,7 +92,7 @@ class FaceFiles:
         fetched = None
         if not await context.reader.transfer(lambda: objects.holds(digest)):
             if is_portrait and (pixels := await self._regenerated(context, record)):
-                return await loop.run_in_executor(self._thread, _encode, pixels, options)
+                return await loop.run_in_executor(self._thread, _encode_portrait, pixels, record, options)
             if (fetched := await context.image_file(digest, encrypted=False)) is None:
                 return None
         if self._waiting >= WAITING_MAX:
@@ -149,6 +149,13 @@ def _convert(data: bytes, options: CopyOptions, expected_pixels: bytes | None) -
         return None
     pixels = decode_as_displayed(data)
     return None if pixels is None else _encode(pixels, options)
+
+
+def _encode_portrait(pixels: Pixels, record: Record, options: CopyOptions) -> FaceFile:
+    """Return a regenerated portrait's registered file, unless a copy is asked for."""
+    if options != CopyOptions():
+        return _encode(pixels, options)
+    return FaceFile(data=encode_as_registered(pixels.to_array(), record.file_hash), media_type=PNG.media_type)
 
 
 def _encode(pixels: Pixels, options: CopyOptions) -> FaceFile:

@@ -315,7 +315,7 @@ def test_portraits_are_generated_if_the_nodes_peers_are_slow(register, monkeypat
     def busy(path, body):
         return refusal(503, "busy") if path.startswith("/v1/objects/") and "download" not in path else body
 
-    monkeypatch.setattr("facechain.media.pixels.png_encoding.PNG_COMPRESSION", 1)
+    monkeypatch.setattr("facechain.media.pixels.png_encoding.PNG_COMPRESSION", 0)
     found = fetch_through(busy, register(upload=False))
     assert (found.generated, found.matched_by_pixels) == (4, 4)
     assert run(["audit", "faces"]) == 0
@@ -323,7 +323,7 @@ def test_portraits_are_generated_if_the_nodes_peers_are_slow(register, monkeypat
 
 @pytest.mark.parametrize("source", ["portraits", "declared"])
 def test_files_that_cannot_be_generated_exactly_come_from_the_nodes_peers(register, monkeypatch, source):
-    monkeypatch.setattr("facechain.media.pixels.png_encoding.PNG_COMPRESSION", 1)
+    monkeypatch.setattr("facechain.media.pixels.png_encoding.PNG_COMPRESSION", 0)
     fetch_through(lambda path, body: bytes(4) if path.endswith("download") else body, register(source))
     assert files("faces") == files("batch")
 

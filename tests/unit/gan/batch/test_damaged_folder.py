@@ -10,6 +10,7 @@ from facechain.cli.main import run
 from facechain.client.batch.batch_reader import read_batch
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.pixels.png_encoding import PngEncoding
 from support.cluster_charts import skip_charts
 from support.commands import joined, output
 from support.emptied_folders import contents, empty_unsynced
@@ -48,6 +49,29 @@ def test_the_same_command_repairs_the_folder_and_the_store(capsys, options):
     assert run([*COMMAND, *options]) == 0
     assert (contents(BATCH), contents(STORE)) == whole
     assert not list(Path().glob(".*"))
+
+
+@pytest.mark.parametrize("keeps_description", [True, False])
+def test_portraits_in_the_standard_encoding_are_repaired_to_the_same_files(
+    capsys, monkeypatch, keeps_description
+):
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(PngEncoding, "for_new_files", lambda **_: PngEncoding.STANDARD)
+        output(capsys, *COMMAND, "--seed", "7")
+    whole, image = contents(BATCH), BATCH / "images/00000003.png"
+    empty_unsynced(BATCH, keeps_description=keeps_description)
+    image.write_bytes(whole[image][:-20])
+    output(capsys, *COMMAND, "--seed", "7")
+    assert contents(BATCH) == whole
+
+
+def test_run_length_portraits_are_recognised_without_the_batch_file(capsys):
+    output(capsys, *COMMAND, "--seed", "7")
+    whole = contents(BATCH)
+    for name in ("batch.json", "manifest.json"):
+        (BATCH / name).write_bytes(b"")
+    output(capsys, *COMMAND, "--seed", "7")
+    assert contents(BATCH) == whole
 
 
 def test_a_short_file_is_completed_and_an_edited_image_is_kept(capsys):

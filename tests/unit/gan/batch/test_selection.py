@@ -182,8 +182,8 @@ def test_the_stage_names_what_the_workers_computed_with(work, tmp_path):
         def candidates(self, blocks):
             return (ray_engine._render(uuid4(), work, block, None)[0] for block in blocks)
 
-        def encode(self, indices, images, on_done):
-            return ray_engine._encode_part(work, indices, images)
+        def encode(self, indices, images, encoding, on_done):
+            return ray_engine._encode_part(work, indices, images, encoding)
 
     loaded, stages = open_any_generator(work.generator)
     options = ProduceOptions(count=6, seed=SEED, micro_batch=4, clustering=ClusteringOptions(clusters=2))

@@ -13,6 +13,7 @@ from facechain.gan.faces.copy_details import is_framed_as_portrait
 from facechain.gan.faces.generation import Renderer, write_images
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.model.latents import parse_seed
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.media.portraits.options import PortraitOptions
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -84,6 +85,17 @@ def test_a_stopped_extension_leaves_the_records_of_the_earlier_images(capsys):
     with pytest.raises(StopIteration):
         write_images(renderer, Path("faces"), count=4, on_image=stop_at_the_third)
     assert before.items() < files().items()
+
+
+@pytest.mark.parametrize("encoding", PngEncoding)
+def test_portraits_of_either_encoding_are_kept_if_whole_and_rewritten_if_cut_short(capsys, encoding):
+    output(capsys, *COMMAND)
+    first, second = (np.asarray(Image.open(path)) for path in (FIRST, SECOND))
+    FIRST.write_bytes(encode_png(first, encoding))
+    SECOND.write_bytes(encode_png(second, encoding)[:2_000])
+    output(capsys, *COMMAND)
+    assert FIRST.read_bytes() == encode_png(first, encoding)
+    assert SECOND.read_bytes() == encode_png(second, PngEncoding.RUN_LENGTH)
 
 
 def test_scaled_copies_are_framed_as_portraits(capsys):
