@@ -204,19 +204,17 @@ class BatchDelivery:
     async def _upload_and_wait(self, sender: StatementSender, upload: BatchUpload, wait: int) -> None:
         """Upload the batch's files while waiting for confirmations.
 
-        If the wait fails with a ClientError, the upload is still finished before the error is raised.
+        If the wait fails with a ClientError, the upload is still finished before the error is raised. If the upload
+        gives up on the connection, the submission has failed, and the wait ends too.
         """
-        sending = asyncio.create_task(upload.run())
+        waiting = asyncio.create_task(self._wait(sender, wait))
         try:
-            await self._wait(sender, wait)
-        except ClientError:
-            await sending
-            raise
-        except BaseException:
-            sending.cancel()
-            await asyncio.wait([sending])
-            raise
-        await sending
+            await upload.run()
+            if waiting.done() or not upload.result.is_line_down:
+                await waiting
+        finally:
+            waiting.cancel()
+            await asyncio.gather(waiting, return_exceptions=True)
         if wait and not upload.result.is_line_down:  # a withdrawal may have been mined meanwhile
             for index, item in enumerate(sender.progress.parts):
                 sender.progress.removed[index] = await removed_images(self._client, item.id or b"")

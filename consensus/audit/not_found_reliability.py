@@ -50,7 +50,7 @@ class Search:
     """The current time according to the node's clock."""
     peers: int
     is_sole_producer: bool = False
-    """Whether the node mines all blocks itself, so that it cannot miss blocks even without peers."""
+    """Whether the node is the network's only block producer, so that it cannot miss blocks even without peers."""
     syncing: bool = False
     pruned_below: int = 0
     """Block height below which the node has deleted its lists of registered images. 0 or 1 if it has deleted none."""

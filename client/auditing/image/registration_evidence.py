@@ -319,7 +319,7 @@ def _subject(digest: bytes, claims: Claims) -> Subject:
 
 def _search(client: NodeApi, status: NodeStatus, own: TrustAnchors) -> Search:
     from facechain.consensus.audit.chain_choice import behind
-    from facechain.consensus.audit.not_found_reliability import Search, is_catching_up, needs_no_peers
+    from facechain.consensus.audit.not_found_reliability import Search, is_catching_up
 
     is_behind = own.network_id == status.network_id and own.is_ahead_of(status.height)
     fields = Fields.of("status", status.content)
@@ -332,7 +332,7 @@ def _search(client: NodeApi, status: NodeStatus, own: TrustAnchors) -> Search:
         time_ms=fields.number("tip_time_ms"),
         now_ms=fields.number("now_ms"),
         peers=fields.number("peers"),
-        is_sole_producer=needs_no_peers(status.content),
+        is_sole_producer=status.content.get("sole_producer") is True,
         syncing=is_catching_up(status.content),
         pruned_below=fields.optional_number("pruned_below") or 0,
         clock_trouble=" ".join(str(clock.get("reason") or "").split()),

@@ -35,7 +35,7 @@ def search_of(node: NodePort) -> Search:
         time_ms=chain.tree.tip.time_ms,
         now_ms=node.now_ms(),
         peers=len(node.peers()),
-        is_sole_producer=status.sole_producer or status.mined_recent_blocks,
+        is_sole_producer=status.sole_producer,
         syncing=status.catching_up,
         pruned_below=chain.pruned_below,
         clock_trouble="" if clock is None else clock.reason,

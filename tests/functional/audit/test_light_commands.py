@@ -85,7 +85,9 @@ def test_a_role_is_proven_and_verified_without_a_node(
     )
     assert "not checked, so the block could be forged" in page
     assert f"{network} (trusted)" in page
-    assert run(["verify", str(absent), "--headers", str(chain)]) == 1
+    assert run(["verify", str(absent), "--headers", str(chain)]) == 8
+    capsys.readouterr()
+    assert run(["verify", str(absent), "--headers", str(chain), "--network", network]) == 1
     page = report(capsys)
     assert page.startswith("NOT HELD: the key did not have the producer role at height 4\n")
     assert "never" in page

@@ -25,7 +25,7 @@ def _in_a_folder_with_an_image(tmp_path, monkeypatch):
 @pytest.mark.parametrize("command", ["submit --batch ours", "role propose producer sam --grant"])
 def test_the_printed_command_grants_the_missing_role(command, data_dir, capsys):
     Keystore(data_dir / "keys").add("admin", ADMIN, None)
-    words = [*command.split(), "--key", "stranger", "--wait", "1"]
+    words = [*command.split(), "--key", "stranger", "--wait", "1", "--yes"]
     assert run(words) == 5
     assert run(shlex.split(re.search("`facechain (role propose .*?)`", capsys.readouterr().err)[1])) == 0
     assert run(words) == 0
