@@ -100,7 +100,7 @@ _SECTIONS: Final = {
         "cli.production.privacy_report:privacy_report": "Test whether a generator or a set reveals real people.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
-        "cli.production.paper_report:report": "Write a page with the paper's tables and figures for a run.",
+        "cli.production.paper_report:report": "Write a page with the paper's tables and figures for a run or a batch.",
     },
 }
 """The sections of the help page. Each maps the `module:function` of its commands to their one-line summaries."""

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
 from facechain.client.auditing.image.audit import Audit
 from facechain.client.auditing.image.bulk_inputs import each_input, read_target
-from facechain.client.auditing.image.given_image import ImageInput, read_given
+from facechain.client.auditing.image.given_image import ImageInput, each_source, read_given
 from facechain.client.auditing.image.image_reading import (
     AuditedImage,
     read_image,
@@ -190,7 +190,7 @@ class AsyncNodeClient:
         policy = RegenerationPolicy(regenerate=regenerate)
         return audit_many(
             self.api,
-            each_input(Path(images) if isinstance(images, os.PathLike) else images),
+            each_input(each_source(images)),
             trusted=self._trusted,
             trust_store=self._trust_store(),
             policy=policy,
@@ -321,9 +321,7 @@ class AsyncNodeClient:
         `images` may include folders, zip archives, files and bytes. `on_left_out` is called for each folder
         or archive in which files were skipped, with the paths of the skipped files.
         """
-        if isinstance(images, os.PathLike):
-            images = Path(images)
-        given = [images] if isinstance(images, Path | bytes | str) else images
+        given = (Path(item) if isinstance(item, str) else item for item in each_source(images))
         detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
         return detector.detect_each(given, on_left_out)
 

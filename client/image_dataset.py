@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,11 +13,19 @@ import numpy as np
 from PIL import Image, ImageOps
 
 from facechain.client.base.errors import UsageError
+from facechain.consensus.audit.batch_evidence import (
+    MAX_BATCH_PROOF_BYTES,
+    BatchEvidence,
+    BatchMember,
+    verify_batch,
+)
+from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.base.errors import ConsensusError
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.label_tables import TABLE_SUFFIXES, LabelTables
-from facechain.media.dataset.layout import METADATA_FILE
+from facechain.media.dataset.layout import METADATA_FILE, PROOF_FILE
 from facechain.media.dataset.table import FILE_NAME, TABLE_BYTES_MAX, image_stem, read_metadata
-from facechain.media.files.listed_paths import OWN_LIST
+from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF
 from facechain.media.pixels.open_image import to_rgb
 from facechain.system.errors import FileRejected
 from facechain.system.files.bounded_read import read_file
@@ -29,8 +38,8 @@ class ImageDataset:
     whatever `transform` makes of it. The second is a dict of the image's labels, which includes `cluster` if the batch
     has clusters. All dicts have the same keys: a missing number is NaN, and any other missing label is "".
 
-    Images whose files are gone are left out, such as those that `fetch` has deleted because they were withdrawn or
-    erased. Nothing is verified here; that is what `audit_batch` is for.
+    Images whose files are gone are left out, and so are those that the folder's proof file lists as withdrawn or
+    erased. The images are not verified here; that is what `audit_batch` is for.
     """
 
     def __init__(self, folder: str | os.PathLike[str], transform: Callable[[Any], Any] | None = None) -> None:
@@ -51,7 +60,7 @@ class ImageDataset:
             raise UsageError(error.message, advice=error.advice or None) from error
         if not rows:
             raise UsageError(
-                f"{self.folder} has no image files that its {METADATA_FILE} or {OWN_LIST} names",
+                f"{self.folder} has no image files that its {METADATA_FILE} or {OWN_LIST} names, apart from removed ones",
                 advice="pass a folder that `produce` or `fetch` wrote, with its images unpacked",
             )
         self.names = tuple(rows)
@@ -73,8 +82,19 @@ class ImageDataset:
         return f"<ImageDataset images={len(self)} folder={str(self.folder)!r}>"
 
 
+def _removed_images(proof: Path) -> list[BatchMember]:
+    """Return the images that a folder's proof file, if it has a valid one, lists as withdrawn or erased."""
+    with suppress(ConsensusError):
+        if proof.is_file():
+            evidence = BatchEvidence.decode(read_file(str(proof), MAX_BATCH_PROOF_BYTES))
+            images = verify_batch(evidence, TrustAnchors()).images()
+            return [image for image in images if image.is_withdrawn or image.is_erased]
+    return []
+
+
 def _batch_rows(folder: Path) -> dict[str, Mapping[str, object]]:
-    rows = {str(row.pop(FILE_NAME)): row for row in read_metadata(folder) if image_stem(row)}
+    gone = {"", *(image.stem for image in _removed_images(folder / PROOF_FILE))}
+    rows = {str(row.pop(FILE_NAME)): row for row in read_metadata(folder) if image_stem(row) not in gone}
     return {name: row for name, row in rows.items() if os.path.isfile(f"{folder}/{name}")}  # noqa: PTH113 - faster
 
 
@@ -83,7 +103,8 @@ def _published_rows(folder: Path) -> dict[str, Mapping[str, object]]:
     files = [
         file for file in FileList(lambda: (folder / OWN_LIST).open("rb")) if (folder / file.path).is_file()
     ]
-    images = [file.path for file in files if file.is_image]
+    gone = {image.record.file_hash for image in _removed_images(folder / OWN_PROOF)}
+    images = [file.path for file in files if file.is_image and file.digest not in gone]
     tables = LabelTables(images, {file.path for file in files}, folder)
     for file in files:
         if file.path.lower().endswith(TABLE_SUFFIXES) and file.size_bytes <= TABLE_BYTES_MAX:

@@ -3,6 +3,7 @@
 Names from files and certificates are untrusted, so control characters are escaped in everything printed here.
 """
 
+import codecs
 import json
 import sys
 from collections.abc import Callable, Iterable, Sequence
@@ -58,7 +59,8 @@ def show(line: str) -> None:
 
 def show_json(content: Any, *, indent: int | None = None) -> None:
     """Print `content` as JSON on stdout, escaping the characters that could control a terminal."""
-    click.echo(escaped_json(json.dumps(content, indent=indent, ensure_ascii=False)))
+    is_unicode = codecs.lookup(sys.stdout.encoding or "ascii").name == "utf-8"
+    click.echo(escaped_json(json.dumps(content, indent=indent, ensure_ascii=not is_unicode)))
 
 
 def say(line: str, *, is_warning: bool = False) -> None:

@@ -127,6 +127,7 @@ class _ReportedChain:
     def __init__(self, api: NodeApi, statement: bytes | None, from_height: int | None) -> None:
         self._api, self._statement = api, statement
         self._next_height = from_height
+        self._starts_at_tip = from_height is None
         self._hashes: deque[bytes] = deque(maxlen=REMEMBERED_BLOCKS)
         self._has_forgotten = False
         self._removed = 0
@@ -151,7 +152,7 @@ class _ReportedChain:
             elif self._last_hash is None:
                 return  # the chain has not reached the first block of interest
             elif (last := await self._block(height - 1)) is None or last.hash("hash") != self._last_hash:
-                self._remove_last()
+                await self._remove_last()
                 self._next_height = height - 1 if self._hashes else min(height - 1, event.height)
             else:
                 break  # the chain has changed again, so another tip follows
@@ -162,9 +163,9 @@ class _ReportedChain:
     def _last_hash(self) -> bytes | None:
         return self._hashes[-1] if self._hashes else None
 
-    async def _block(self, height: int) -> Fields | None:
+    async def _block(self, at: int | str) -> Fields | None:
         try:
-            return Fields.of("block", await self._api.get(f"/v1/blocks/{height}"))
+            return Fields.of("block", await self._api.get(f"/v1/blocks/{at}"))
         except NotFoundError:
             return None
 
@@ -185,9 +186,13 @@ class _ReportedChain:
                 content = {"id": statement.text("id"), "receipt": "sealed", "height": height, "code": None}
                 yield _event("receipt", Fields.of("receipt", content))
 
-    def _remove_last(self) -> None:
-        self._hashes.pop()
+    async def _remove_last(self) -> None:
+        gone = self._hashes.pop()
         self._removed += 1
+        # The fork may lie below the first tip, and the blocks from there on are new to the follower too.
+        was_first = self._starts_at_tip and not (self._hashes or self._has_forgotten)
+        if was_first and (block := await self._block(gone.hex())) is not None:
+            self._hashes.append(block.hash("previous"))
         if self._has_forgotten and not self._hashes:
             raise CheckFailedError(
                 f"the node at {self._api.api} has none of the last {REMEMBERED_BLOCKS:,} blocks that it reported",

@@ -22,7 +22,7 @@ from facechain.consensus.base.steps import Step, StepKind
 from facechain.node.wire.stall_limit import stall_limit
 
 from .connection_errors import CallerTimeout, ProxyBypassed, unreachable
-from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
+from .errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
 from .failures import is_line_failure
 from .node_url import base_url, without_credentials
 from .node_version import NodeTooOld, is_supported
@@ -166,6 +166,8 @@ class NodeSession:
         self._url = base_url(api)
         self.api = without_credentials(self._url)
         """The base URL without credentials, which is safe to print."""
+        if token is not None and not (token := token.strip()).isprintable():
+            raise UsageError("the token contains a control character")
         self._credentials = Credentials(token)
         self._request_seconds = request_seconds
         self._patience_seconds = patience_seconds

@@ -276,11 +276,18 @@ def _hash_attachments(
 def _private_content(source: FolderSource | ZipSource, attached: Sequence[str]) -> Iterator[PrivateContent]:
     """Examine the metadata of the attached images and `.xmp` files."""
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar
+    from facechain.media.marks.origin_label import read_origin_label
 
     names = (name for name in attached if is_sidecar(name) or is_image(source, name))
     for name in names:
         if _size_of(source, name) <= MAX_FILE_BYTES:
-            yield in_attachment(source.describe(name), source.read(name))
+            shown, data = source.describe(name), source.read(name)
+            if (label := read_origin_label(data)) is not None and label.is_anonymized:
+                raise BatchRejected(
+                    f"{shown} is an anonymised photograph, which cannot be published",
+                    advice="move it out of the folder",
+                )
+            yield in_attachment(shown, data)
 
 
 def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iterator[str]:

@@ -375,6 +375,7 @@ async def _fill(
                 rows,
                 map(json.loads, texts.files[METADATA_FILE].splitlines()),
                 {image.stem for image in images},
+                files.earlier,
             ):
                 changes.save(METADATA_FILE)
             return texts

@@ -54,9 +54,17 @@ class ReadersChanges:
             yield f"you should delete your versions of images that were withdrawn or erased: {_names(copies)}"
 
 
-def loses_labels(earlier: Iterable[Row], later: Iterable[Row], stems: Collection[str]) -> bool:
-    """Return whether a new table changes a cell of the earlier one, or drops a row that is not about the batch's `stems`."""
+def loses_labels(
+    earlier: Collection[Row], later: Iterable[Row], stems: Collection[str], present: Collection[str]
+) -> bool:
+    """Return whether a new table undoes a reader's changes to the earlier one.
+
+    It does if it changes a cell, drops a row that is not about the batch's `stems`, or adds a row for one of the images
+    that were already `present`.
+    """
     by_stem = {image_stem(row): row for row in later}
+    if any(stem in present for stem in by_stem.keys() - set(map(image_stem, earlier))):
+        return True
     for row in earlier:
         if (stem := image_stem(row)) not in stems:
             return True

@@ -31,11 +31,13 @@ from facechain.client.base.errors import (
 )
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
+from facechain.client.submitting.finality import wait_until_final
 from facechain.client.submitting.gate.refusal import disclosed_kinds
 from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.wait_argument import FINAL, WaitFor, confirmations_of
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -325,7 +327,7 @@ class AsyncMarkingClient:
         return marked
 
     async def receipt(
-        self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+        self, image: MarkedImage | str, *, wait: WaitFor = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> ImageReceipt:
         """Return the registration status of a marked image, after waiting for `wait` confirmations.
 
@@ -338,16 +340,18 @@ class AsyncMarkingClient:
             CheckFailedError: the timeout expired.
         """
         digest = read_digest(image) if isinstance(image, str) else image.file_hash
-        if not wait:
+        if not (blocks := confirmations_of(wait, timeout_seconds)):
             return await self._receipt(digest)
 
         async def confirmed() -> ImageReceipt | None:
             found = await self._receipt(digest)
-            return found if found.confirmations >= wait else None
+            return found if found.confirmations >= blocks else None
 
-        return await self._poll(
-            confirmed, f"Image {digest.hex()} has not reached {wait} confirmations", timeout_seconds
-        )
+        failure = f"Image {digest.hex()} has not reached {blocks} confirmations"
+        receipt = await self._poll(confirmed, failure, timeout_seconds)
+        if wait == FINAL and receipt.batch is not None:
+            await wait_until_final(self._open.api, [receipt.batch], timeout_seconds=timeout_seconds)
+        return receipt
 
     async def _receipt(self, digest: bytes) -> ImageReceipt:
         parts, pending = self._open, ImageReceipt(handle=digest.hex())
@@ -378,10 +382,10 @@ class AsyncMarkingClient:
             confirmations=status.confirmations,
         )
 
-    async def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
+    async def flush(self, *, wait: WaitFor = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
         """Send all images that were marked so far, and return once the node has them or `wait` blocks confirm them.
 
-        Do not call this after each image, because it closes the current batches early.
+        `wait` may also be `"final"`. Do not call this after each image, because it closes the current batches early.
 
         Raises:
             UsageError: `wait` is more than the client's `confirmations`.
@@ -389,8 +393,8 @@ class AsyncMarkingClient:
                 withdrawn. The images stay on disk.
             CheckFailedError: the timeout expired.
         """
-        parts = self._open
-        if wait > self._confirmations:
+        parts, blocks = self._open, confirmations_of(wait, timeout_seconds)
+        if blocks > self._confirmations:
             raise UsageError(
                 f"wait is {wait}, but images are tracked for only {self._confirmations} confirmations"
             )
@@ -401,11 +405,13 @@ class AsyncMarkingClient:
             if newest is None:
                 await parts.courier.take_over()
                 newest = await in_thread(parts.queue.newest)
-            least = await parts.courier.deliver(up_to=newest) if newest else wait
-            return True if least is not None and least >= wait else None
+            least = await parts.courier.deliver(up_to=newest) if newest else blocks
+            return True if least is not None and least >= blocks else None
 
-        goal = f"{wait} confirmations" if wait else "the node"
+        goal = f"{blocks} confirmations" if blocks else "the node"
         await self._poll(delivered, f"The marked images have not reached {goal}", timeout_seconds)
+        if wait == FINAL:
+            await wait_until_final(parts.api, [], timeout_seconds=timeout_seconds, all_blocks=True)
 
     async def _poll(
         self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float

@@ -6,6 +6,7 @@ Whatever has been queued is delivered without a further check, because a custome
 from __future__ import annotations
 
 import asyncio
+import io
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -52,10 +53,10 @@ async def check_marked(
     is_published = kind.publication is Publication.PUBLISHED
     found = await in_thread(_private_content, given, marked.data if is_published else None)
     hashes = [marked.pixel_hash]
-    if is_published and isinstance(
-        given, bytes
+    if (
+        kind.publication is not Publication.PRIVATE
     ):  # a watermark changes the hash, but not what the image shows
-        hashes.append(await in_thread(lambda: pixel_hash(decode_image(given))))
+        hashes.append(await in_thread(_pixel_hash_of, given))
     images = [
         (
             Record(
@@ -74,13 +75,24 @@ async def check_marked(
         content=PrivateContent.of([(NAME, found)]),
         describe=lambda _: NAME,
         reads_archive=False,  # a service has thousands of archived batches, and this runs for each image
-        has_new_images=not is_published and marked.watermark is not None and not marked.is_unchanged,
     )
-    with suppress(TimeoutError):
-        async with asyncio.timeout(ASK_SECONDS):
-            await try_gate(candidate)
-            return
-    await try_gate(replace(candidate, client=None))
+    # The usual image gets a new watermark and stays unpublished. It never waits for a node.
+    if is_published or marked.watermark is None or marked.is_unchanged:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                if await try_gate(candidate):
+                    return
+    await try_gate(replace(candidate, client=None, reads_archive=is_published))
+
+
+def _pixel_hash_of(given: Markable) -> bytes:
+    from facechain.media.marks.encode_image import plain_image
+
+    if isinstance(given, bytes | bytearray | memoryview):
+        return pixel_hash(decode_image(bytes(given)))
+    file = io.BytesIO()
+    plain_image(given).save(file, "PNG", compress_level=0)
+    return pixel_hash(decode_image(file.getvalue()))
 
 
 def _private_content(given: Markable, published: bytes | None) -> set[str]:

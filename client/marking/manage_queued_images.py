@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
-from facechain.client.base.errors import CheckFailedError
+from facechain.client.base.errors import CheckFailedError, UnreachableError
 from facechain.client.base.low_level_client import POLL_SECONDS
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox
@@ -91,8 +91,19 @@ async def deliver_backlog(
         deadline = clock() + timeout_seconds
         await courier.take_over()
         newest = await in_thread(queue.newest)
-        while newest and ((least := await courier.deliver(up_to=newest)) is None or least < wait):
+        is_waiting = False
+        while newest:
+            try:
+                least = await courier.deliver(up_to=newest)
+            except UnreachableError:
+                if not is_waiting or clock() + POLL_SECONDS > deadline:  # a wait outlasts a restart
+                    raise
+                await asyncio.sleep(POLL_SECONDS)
+                continue
             if least is not None:
+                if least >= wait:
+                    return
+                is_waiting = True
                 if clock() + POLL_SECONDS > deadline:
                     raise CheckFailedError(
                         f"the marked images have only {least} of {wait} confirmations after {timeout_seconds:g} s",

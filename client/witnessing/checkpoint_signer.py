@@ -265,6 +265,7 @@ async def create_checkpoint(
 async def _mined_vote(client: NodeApi, key: bytes, height: int, seconds: float) -> StatementStatus | None:
     """Search the chain for a key's vote for the block at `height`, until it is found or `seconds` have passed."""
     deadline = time.monotonic() + seconds
+    client = client.until(asyncio.get_running_loop().time() + seconds)
     while True:
         async for page in signed_pages(client, key, height + 1):
             for item in page.objects("statements"):

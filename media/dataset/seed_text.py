@@ -8,4 +8,4 @@ SEED_TEXT_TAG: Final = "facechain/seed-text/v1"
 
 
 def seed_of_text(text: str) -> bytes:
-    return tagged_hash(SEED_TEXT_TAG, text.encode())
+    return tagged_hash(SEED_TEXT_TAG, text.encode(errors="surrogateescape"))

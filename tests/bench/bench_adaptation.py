@@ -35,7 +35,7 @@ from facechain.gan.model.presets import PPSA_ADAPT
 from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
 from facechain.gan.training.fine_tune_on_feature_sums import AdaptingTrainer
-from facechain.gan.training.starting_weights import EMBEDDED, open_start
+from facechain.gan.training.starting_weights import open_start
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 
 FEW = 1_500
@@ -58,7 +58,7 @@ def adapt(
     faces: FaceSet, epsilon: float | None, sums: dict[tuple[int, ...], torch.Tensor], **settings: int
 ) -> torch.nn.Module:
     """Return the adapted generator. Runs that differ only in ε have the same `sums` before the noise, and share them."""
-    start, device = open_start(EMBEDDED), open_device("cpu", bf16=False)
+    start, device = open_start("celeba-32"), open_device("cpu", bf16=False)
     config = replace(start.of(PPSA_ADAPT), **settings)
     key = (len(faces), config.matching_side, config.seed)
     if epsilon is None:
@@ -129,7 +129,7 @@ def main() -> None:
     measure("real", lambda: evenly_spaced(private.images, count))
     rows = {
         "celeba-32, not adapted": measure(
-            "unadapted", lambda: draw(open_start(EMBEDDED).generator.module, count)
+            "unadapted", lambda: draw(open_start("celeba-32").generator.module, count)
         )
     }
     if options.sides:

@@ -289,6 +289,7 @@ class Auditor(AuditOptions):
             )
             async with self.trust.of(source) as there:
                 cut_offs.append(await find_cut_off(there.node, there.trust_store))
+                found = await read(there)  # the node may have caught up meanwhile
             batches.append(found)
             if batches[-1].id != batch:
                 raise CheckFailedError(

@@ -19,7 +19,7 @@ from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem, Or
 from facechain.client.auditing.image.bulk_inputs import AuditInput
 from facechain.client.auditing.image.regeneration_result import overruled
 from facechain.client.auditing.image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
-from facechain.client.auditing.trust.cut_off import CutOff, find_cut_off
+from facechain.client.auditing.trust.cut_off import CutOff, ask_again, find_cut_off
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.versions import newer_version
@@ -72,6 +72,7 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
         await files.find_published_labels(options.trust.client)
     with Regenerator(options.trust.client, options.policy) as regenerator:
         found = await _BatchCheck(options, batch, regenerator, files, cut_off).run()
+    cut_off = await ask_again(cut_off, options.trust.client, options.trust.trust_store)
     return replace(
         found,
         newer_version=await newer_version(options.trust.client, batch.parts[0].id),

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import io
 import os
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias
+from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias, cast
 
 from facechain.client.base.errors import UsageError
 from facechain.client.base.file_errors import reading_input
@@ -95,3 +96,17 @@ def _upright_png(image: PillowImage) -> bytes:
     except (OSError, ValueError, SystemError) as error:
         raise UsageError(f"the Pillow image cannot be read: {error}") from error
     return file.getvalue()
+
+
+def each_source(given: object) -> Iterator[Path | bytes | str]:
+    """Yield the paths, bytes and strings that a caller gave alone or in a list. Raise UsageError for anything else."""
+    is_list = (
+        isinstance(given, Iterable) and not isinstance(given, bytes | str) and not hasattr(given, "read")
+    )
+    for item in cast("Iterable[object]", given) if is_list else [given]:
+        if not isinstance(item, os.PathLike | bytes | str):
+            raise UsageError(
+                f"one of several images cannot be given as {type(item).__name__}",
+                advice="pass a pathlib.Path or the bytes of a file, or check the images one at a time",
+            )
+        yield item if isinstance(item, bytes | str) else Path(item)

@@ -6,12 +6,13 @@ to fetch them, and otherwise a pass becomes *cannot tell*.
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from facechain.client.auditing.trust.cut_off import ask_cut_off, find_cut_off
+from facechain.client.auditing.trust.cut_off import ask_again, ask_cut_off, find_cut_off
 
 from .audit import Audit, audit_hash, audit_image
 from .bulk_audit import Audited, audit_each
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 
     from .bulk_inputs import AuditInput
     from .image_reading import AuditedImage
+
+ASK_AGAIN_SECONDS: Final = 5.0
+"""How often a long audit checks that its node has not been cut off."""
 
 
 async def audit_one(
@@ -56,8 +60,10 @@ async def audit_many(
     policy: RegenerationPolicy,
 ) -> AsyncGenerator[Audited, None]:
     """Audit many images and hashes, and yield the results in order."""
-    cut_off = await find_cut_off(client, trust_store)
+    cut_off, asked = await find_cut_off(client, trust_store), time.monotonic()
     audits = audit_each(client, inputs, trusted=trusted, trust_store=trust_store)
     async with aclosing(regenerate_each(client, audits, policy)) as results:
         async for item in results:
+            if time.monotonic() - asked >= ASK_AGAIN_SECONDS:
+                cut_off, asked = await ask_again(cut_off, client, trust_store), time.monotonic()
             yield item.despite(cut_off)

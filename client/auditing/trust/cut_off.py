@@ -68,6 +68,15 @@ async def find_cut_off(client: NodeApi | None, trust_store: TrustStore | None = 
     return cut_off
 
 
+async def ask_again(
+    earlier: CutOff | None, client: NodeApi | None, trust_store: TrustStore | None
+) -> CutOff | None:
+    """Repeat `find_cut_off` during an audit. A lack of blocks stands, because evidence may have been fetched meanwhile."""
+    return (
+        earlier if earlier is not None and earlier.lacks_blocks else await find_cut_off(client, trust_store)
+    )
+
+
 async def cut_off_warning(client: NodeApi | None, trust_store: TrustStore | None = None) -> str | None:
     """Return at once a warning with the date of a node's evidence, if the node may have missed blocks."""
     cut_off = await ask_cut_off(client, trust_store)

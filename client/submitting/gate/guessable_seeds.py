@@ -47,7 +47,7 @@ def seed_refusal(source: object, fault: str) -> Refusal:
 async def check_seed(batch: Candidate) -> Refusal | None:
     draft = batch.draft
     stated = generation_of(draft).get("seed_commitment")
-    if draft.publication is Publication.PUBLISHED or stated is None or batch.has_new_images:
+    if draft.publication is not Publication.PRIVATE or stated is None or batch.has_new_images:
         return None
     if await in_thread(_has_typed_seed, draft.folder, stated):
         return seed_refusal(draft.source, TYPED)

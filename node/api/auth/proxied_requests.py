@@ -17,6 +17,7 @@ from .token_file import carries_token
 
 OPERATOR_ROUTES: Final = frozenset({"/metrics", "/network", "/v1/peers", "/v1/bans"})
 """The routes that show the node's metrics or the addresses of its peers."""
+_OWN_MACHINE: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 _FORWARDING_HEADERS: Final = (
     *("forwarded", "x-forwarded", "x-original-forwarded", "via", "x-real-ip"),
     *("x-client-ip", "true-client-ip", "cf-connecting-ip"),
@@ -33,7 +34,7 @@ def is_proxied(request: web.Request, public_url: str | None) -> bool:
     try:
         public, asked = urlsplit(public_url), urlsplit(f"//{request.host}")
         _, own_port, *_ = request.get_extra_info("sockname") or ("", 0)
-        if asked.port == own_port != public.port:  # the API's own port, on the machine of the proxy
+        if asked.hostname in _OWN_MACHINE and asked.port == own_port != public.port:
             return False
     except ValueError:
         return True

@@ -271,7 +271,7 @@ def test_node_that_mines_alone_needs_no_peers(lab, command, monkeypatch, status)
     lab.node.connected.clear()
     monkeypatch.setattr(lab.node, "status", partial(replace, lab.node.status(), **status))
     assert command(lab, "audit old.png")[0] == 0
-    assert command(lab, "audit unknown.png")[0] == 1
+    assert command(lab, "audit unknown.png")[0] == (1 if "sole_producer" in status else 8)
 
 
 def test_node_is_asked_again_before_a_pass_is_withheld(lab, command, monkeypatch):
@@ -329,6 +329,9 @@ def test_fetch_saves_the_readers_changes_beside_the_folder(lab):
     published.erase(0)
     assert f"copy-changes/images/{first.name}" in " ".join(published.fetch(Path("reader"), lab).warnings)
     assert len(list(Path("copy-changes/images").iterdir())) == 2
+    table.write_text(subset := table.read_text().splitlines()[0])
+    published.fetch(Path("reader"), lab)
+    assert Path("copy-changes/metadata-2.jsonl").read_text() == subset
 
 
 def test_negative_answer_says_that_submissions_wait(lab, command):

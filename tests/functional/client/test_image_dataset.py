@@ -1,5 +1,6 @@
 """Produced and fetched batches as data sets for training."""
 
+import io
 import json
 import math
 import pickle
@@ -9,7 +10,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.client import ImageDataset, NodeClient, UsageError
+from facechain.client import ClientError, ImageDataset, NodeClient, UsageError
 from facechain.gan import produce
 from support.chain import SUBMITTER
 from support.submitting import images, produced
@@ -71,3 +72,20 @@ def test_spawned_workers_load_every_image(tmp_path):
     ((pixels, labels),) = loader
     assert np.array_equal(pixels, [item for item, _ in data_set])
     assert labels["cluster"].tolist() == [item["cluster"] for item in data_set.labels]
+
+
+def test_withdrawn_batch_is_not_loaded_although_its_files_stay(client, tmp_path):
+    receipt = client.submit(produced(tmp_path / "batch"), key=SUBMITTER, wait=1)
+    client.fetch(receipt.batch, tmp_path / "copy")
+    client.retract(receipt.batch, key=SUBMITTER, reason="a test", wait=1)
+    with pytest.raises(ClientError, match="cannot fetch"):
+        client.fetch(receipt.batch, tmp_path / "copy")
+    with pytest.raises(UsageError, match="apart from removed ones"):
+        ImageDataset(tmp_path / "copy")
+
+
+@pytest.mark.parametrize("method", ["audit_many", "detect_many"])
+def test_several_images_are_not_taken_from_an_open_file_or_from_pillow(client, method):
+    for given in (io.BytesIO(b"a\nb"), [Image.new("RGB", (8, 8))]):
+        with pytest.raises(UsageError, match="one of several images"):
+            list(getattr(client, method)(given))

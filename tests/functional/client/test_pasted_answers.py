@@ -27,7 +27,13 @@ def test_the_printed_command_grants_the_missing_role(command, data_dir, capsys):
     Keystore(data_dir / "keys").add("admin", ADMIN, None)
     words = [*command.split(), "--key", "stranger", "--wait", "1", "--yes"]
     assert run(words) == 5
-    assert run(shlex.split(re.search("`facechain (role propose .*?)`", capsys.readouterr().err)[1])) == 0
+    printed = shlex.split(re.search("`facechain (role propose .*?)`", capsys.readouterr().err)[1])
+    if (
+        "admin" in printed[:3]
+    ):  # a second administrator leaves the quorum without a majority, which needs a yes
+        assert run(printed) == 5
+        printed = shlex.split(re.search("`facechain (role propose .*?)`", capsys.readouterr().err)[1])
+    assert run(printed) == 0
     assert run(words) == 0
 
 

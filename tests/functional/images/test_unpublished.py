@@ -146,7 +146,7 @@ def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(
     late = tmp_path / "late.png"
     late.write_bytes(make_picture(3).data)
     submit(capsys, late)
-    (warning,) = submit(capsys, late, choice)["warnings"]
+    (warning,) = submit(capsys, late, choice, "--disclose", "previews")["warnings"]
     assert "already public" in warning
     assert "late.png" in warning
 

@@ -8,7 +8,7 @@ from PIL import Image
 
 from facechain.cli.common.certificate_options import write_trial_certificate
 from facechain.cli.main import run
-from facechain.client import MarkingClient, NodeClient, UsageError
+from facechain.client import DisclosureRefusedError, MarkingClient, NodeClient, UsageError
 from facechain.client.marking import idempotency_cache, queue_delivery
 from facechain.consensus.base.signing import LedgerKey
 from facechain.media.marks.c2pa_reader import open_context, read_store
@@ -130,7 +130,7 @@ def test_a_marked_file_that_is_sent_again_is_registered_once(image_node, connect
         again.append(client.mark(first.data, "m"))
         client.flush()
         assert (client.backlog(), claims(image_node, first)) == (0, 1)
-        client.mark(first.data, "m", publish=True)
+        client.mark(first.data, "m", publish=True, disclose=["withheld"])
     assert {item.data for item in again} == {first.data}
     assert again[0].watermark == first.watermark
     assert any(image_node.config.objects.rglob(first.handle)), "asking to publish it is a new registration"
@@ -215,3 +215,13 @@ def test_a_repeated_call_returns_the_same_file_and_keeps_it_unreadable(
         assert (mark("order 2"), mark() == first) == (second, False)
         monkeypatch.setattr(idempotency_cache, "KEPT_MS", 0)
         assert mark(image=1).pixel_hash != first.pixel_hash
+
+
+@pytest.mark.parametrize("publish", [False, True])
+@pytest.mark.parametrize("kind", [bytes, bytearray, lambda data: Image.open(io.BytesIO(data))])
+def test_a_private_image_is_not_marked_into_a_more_public_one(image_node, connect, tmp_path, kind, publish):
+    portrait().save(tmp_path / "private.png")
+    command = ["submit", "--batch", str(tmp_path / "private.png"), "--key", "sam", "--private"]
+    assert run(command) == 0
+    with connect() as client, pytest.raises(DisclosureRefusedError, match="submitted as private"):
+        client.mark(kind((tmp_path / "private.png").read_bytes()), "m", publish=publish)

@@ -95,7 +95,7 @@ def test_a_program_learns_how_long_to_wait(proxy: Proxy) -> None:
 def test_a_redirect_is_named_as_text(proxy: Proxy, capsys: Capture) -> None:
     proxy.answers = [(308, {"Location": f"https://name:s3cret@{proxy.address}/\x9b2J"})]
     assert run(["audit", HASH, "--api", proxy.address]) == 4
-    assert f"'https://{proxy.address}/\\x9b2J'" in capsys.readouterr().err
+    assert f"'https://{proxy.address}/\\udc9b2J'" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -75,7 +75,7 @@ def stranger_audits(node):
         node.data_dir.parent / "stranger",
     )
     done = run_command("audit", PICTURE.file_hash.hex(), "--api", node.api, "--json", *map(str, trust))
-    return json.loads(done.stdout)["result"]
+    return json.loads(done.stdout)["claims"][0]["judged"]  # the node has no peers, so the audit gives no pass
 
 
 def doctors_advice(node):

@@ -204,3 +204,8 @@ def test_the_node_is_asked_about_no_refused_crop(way, form, typed, monkeypatch):
     monkeypatch.setattr(NodeApi, "call", recording)
     typed(*COMMANDS[way](FORMS[form](file)), code=5)
     assert [path for path in asked if path.startswith(("/v1/images", "/v1/look-ups", "/v1/objects"))] == []
+
+
+def test_a_copy_of_an_anonymised_photograph_is_not_published_as_an_attachment(typed):
+    write_tree("set", {"faces/0.png": image(0), "examples/party.png": anonymized().read_bytes()})
+    assert "anonymised" in typed(*COMMANDS["publish folder"]("set"), "--register", "faces", code=3)

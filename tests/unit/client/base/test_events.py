@@ -57,7 +57,12 @@ def connections(*each: bytes | int, chain: dict[int, dict] | None = None) -> Han
 
     async def handler(request: web.Request) -> web.StreamResponse:
         if request.path.startswith("/v1/blocks/"):
-            found = chain.get(int(request.url.name))
+            name = request.url.name
+            found = (
+                chain.get(int(name))
+                if len(name) < 64
+                else block(int(name, 16), int(name, 16), int(name, 16) - 1)
+            )
             return web.json_response(found or {"error": {}}, status=200 if found else 404)
         content = left.pop(0)
         if isinstance(content, int):
@@ -126,6 +131,17 @@ async def test_reorganisation_during_an_outage_is_reported(
     assert event.height == height
     assert event.hash.hex() == after[height]["hash"]
     assert event.disconnected == disconnected
+
+
+async def test_fork_below_the_first_tip_reports_every_new_block(serve: Serve) -> None:
+    chain = {1: block(1, 1, 0), 2: block(2, 12, 1), 3: block(3, 13, 12)}
+    address = await serve(connections(tip(3), tip(3, 13), chain=chain))
+    async with AsyncNodeClient(address) as node, aclosing(node.events()) as stream:
+        events = await first(stream, 5)
+    assert [(event.kind, event.height) for event in events[1:]] == [
+        (kind, height) for height in (2, 3) for kind in ("tip", "receipt")
+    ]
+    assert events[1].disconnected == 2
 
 
 async def test_pruned_block_is_an_error(serve: Serve) -> None:

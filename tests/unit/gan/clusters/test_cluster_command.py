@@ -9,7 +9,8 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
-from facechain.media.files.file_origin import CROPS_FILE, CROPS_FORMAT
+from facechain.media.dataset.layout import MEDOIDS_FILE
+from facechain.media.files.file_origin import CROPS_FILE, CROPS_FORMAT, has_sheet_keyword
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.faces import made_faces, write_folder
@@ -155,12 +156,12 @@ def test_what_cannot_be_compared_is_refused_with_its_cause(capsys):
 @pytest.mark.parametrize(
     "images, is_real", [("crops", True), ("crops/single", True), ("crops.zip", True), ("batch", False)]
 )
-def test_pictures_of_real_crops_get_a_warning(capsys, images, is_real):
+def test_sheets_of_real_crops_say_what_they_show(images, is_real):
     shutil.copytree("batch/images", "crops/single")
     Path("crops", CROPS_FILE).write_text(json.dumps({"format": CROPS_FORMAT}))
     shutil.make_archive("crops", "zip", "crops")
     assert run(["cluster", "--images", images, "--clusters", "2", "--out", "out"]) == 0
-    assert ("real people" in capsys.readouterr().err) == is_real
+    assert has_sheet_keyword(Path("out", MEDOIDS_FILE).read_bytes()) == is_real
 
 
 def test_another_shape_with_as_many_pixels_is_refused_or_mentioned(capsys):

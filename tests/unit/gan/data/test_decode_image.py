@@ -103,7 +103,7 @@ def test_a_tiff_that_is_in_memory_twice_counts_twice(options, monkeypatch):
     monkeypatch.setattr(decoding, "MAX_DECODER_BYTES", 5 * 2**20)
     picture = Image.new("RGB", (1_024, 1_024), "teal")
     assert (decode_image("a", saved(picture, "TIFF", compression="tiff_lzw"), 16) == (0, 128, 128)).all()
-    with pytest.raises(DatasetError, match=r"b is too large.* 8 MiB, and"):
+    with pytest.raises(DatasetError, match=r"b is too large.* 8\.\d MiB, and"):
         decode_image("b", saved(picture, "TIFF", compression="tiff_lzw", **options), 16)
 
 
@@ -111,6 +111,6 @@ def test_what_would_take_too_much_memory_is_refused_by_name(monkeypatch: pytest.
     monkeypatch.setattr(decoding, "MAX_DECODER_BYTES", 2**20)
     data = saved(Image.new("RGB", (1_000, 600)), "PNG")
     with pytest.raises(
-        DatasetError, match=r"a is too large.*1000x600 pixels.* 9 MiB.*; save it at a smaller size"
+        DatasetError, match=r"a is too large.*1000x600 pixels.* 9\.\d MiB.*; save it at a smaller size"
     ):
         decode_image("a", data, 16)

@@ -109,7 +109,7 @@ def test_a_generator_from_elsewhere_takes_nothing_from_the_run_in_which_it_lies(
     other = train(tmp_path / "other", cpu, people=13)
     for source, target in ((other / EARLY / FILE, run), (run / EARLY / FILE, tmp_path)):
         (training,) = records(shutil.copy(source, target / "mine.safetensors"))
-        assert (training.name, terms_of(training)) == ("mine", None)
+        assert (training.name, terms_of(training)) == ("unnamed model", None)
     (training,) = records(shutil.copy(BUILT_IN["celeba-32"], run / "copy.safetensors"))
     assert terms_of(training) == CELEBA_TERMS
     shutil.rmtree(run / "checkpoints")
