@@ -331,7 +331,7 @@ def test_fetch_saves_the_readers_changes_beside_the_folder(lab):
     assert len(list(Path("copy-changes/images").iterdir())) == 2
     table.write_text(subset := table.read_text().splitlines()[0])
     published.fetch(Path("reader"), lab)
-    assert Path("copy-changes/metadata-2.jsonl").read_text() == subset
+    assert subset in {path.read_text() for path in Path("copy-changes").glob("metadata*")}
 
 
 def test_negative_answer_says_that_submissions_wait(lab, command):

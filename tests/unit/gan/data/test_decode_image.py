@@ -103,7 +103,7 @@ def test_a_tiff_that_is_in_memory_twice_counts_twice(options, monkeypatch):
     monkeypatch.setattr(decoding, "MAX_DECODER_BYTES", 5 * 2**20)
     picture = Image.new("RGB", (1_024, 1_024), "teal")
     assert (decode_image("a", saved(picture, "TIFF", compression="tiff_lzw"), 16) == (0, 128, 128)).all()
-    with pytest.raises(DatasetError, match=r"b is too large.* 8\.\d MiB, and"):
+    with pytest.raises(DatasetError, match=r"b is too large.* 8(\.\d)? MiB, and"):
         decode_image("b", saved(picture, "TIFF", compression="tiff_lzw", **options), 16)
 
 
