@@ -108,7 +108,9 @@ def _published_rows(folder: Path) -> dict[str, Mapping[str, object]]:
     tables = LabelTables(images, {file.path for file in files}, folder)
     for file in files:
         if file.path.lower().endswith(TABLE_SUFFIXES) and file.size_bytes <= TABLE_BYTES_MAX:
-            tables.add_text(file.path, read_file(str(folder / file.path), TABLE_BYTES_MAX))
+            tables.add_text(file.path, read_file(str(folder / file.path), TABLE_BYTES_MAX), is_typed=True)
+    if tables.undecodable:
+        raise next(iter(tables.undecodable.values()))
     return {
         image: {name: value for row in tables.rows_of(image) for name, value in row.labels(()).items()}
         for image in images

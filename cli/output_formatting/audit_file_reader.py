@@ -12,6 +12,7 @@ import io
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -19,11 +20,11 @@ from typing import BinaryIO, Final
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.client.base.hash_parsing import parse_hash
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.system.files.text_tables import column_key, detect_dialect
 
 from .bulk_audit_lines import COLUMNS, ResultRow, csv_heading
 
 JSON_START: Final = '{"subject": '
-DELIMITERS: Final = ",;\t|"
 HEADING_LINES_MAX: Final = 20
 """How many lines are searched for the CSV header row, which may follow titles or Excel's `sep=` line."""
 
@@ -160,17 +161,18 @@ def _read_heading(lines: _Lines, earlier: AuditFileContents) -> None:
     is_blank = True
     for line in islice(lines, HEADING_LINES_MAX):
         is_blank = is_blank and not line.strip()
-        for delimiter in DELIMITERS:
-            names = tuple(
-                "_".join(name.lower().split()) for name in next(csv.reader([line], delimiter=delimiter), ())
-            )
-            if set(_REQUIRED_COLUMNS) <= set(names) and (lines.is_ended or set(COLUMNS) <= set(names)):
-                earlier.delimiter, earlier.columns = delimiter, names
-                lines.keep()
-                return
+        needed = set(_REQUIRED_COLUMNS if lines.is_ended else COLUMNS)
+        if dialect := detect_dialect(line, partial(_has_columns, needed)):
+            earlier.delimiter, earlier.columns = dialect.delimiter, tuple(map(column_key, dialect.headings))
+            lines.keep()
+            return
     if not is_blank or next(lines, None) is not None:
         raise ValueError("no heading")
     lines.keep()
+
+
+def _has_columns(needed: set[str], headings: frozenset[str]) -> bool:
+    return needed <= set(map(column_key, headings))
 
 
 def _row(subject: str, result: str, exit_code: str, *, regenerated: object, file_hash: object) -> ResultRow:

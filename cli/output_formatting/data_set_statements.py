@@ -202,8 +202,7 @@ def set_step(
     if result in {Result.WITHDRAWN, Result.DISPUTED}:
         return Step(f"stop using the {result} images, and ask their author for replacements")
     if result == Result.CANNOT_TELL:
-        unproven = "do not treat these images as proven until they can be regenerated"
-        return Step(REMEDY if found.lacks_blocks and not problems else unproven)
+        return _step_to_certainty(found, problems)
     originals = Step(
         "ask the author for the original files, or fetch them into a new folder, and check those"
     )
@@ -215,10 +214,20 @@ def set_step(
     return originals
 
 
+def _step_to_certainty(found: BatchAudit | LooseAudit, problems: Collection[str]) -> Step:
+    if found.labels is not None and found.labels.undecodable:
+        return Step("save the table as UTF-8 ('CSV UTF-8' in Excel), and check again")
+    if found.lacks_blocks and not problems:
+        return Step(REMEDY)
+    return Step("do not treat these images as proven until they can be regenerated")
+
+
 def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[Row]:
     """Yield a row for each fault of the tables and the card."""
     for text in () if labels is None else labels.problems[:SHOWN_MAX]:
         yield "changed labels", printable_name(text)
+    for text in () if labels is None else list(labels.undecodable.values())[:SHOWN_MAX]:
+        yield "table", printable_name(text)
     for text in () if card is None else card.problems[:SHOWN_MAX]:
         yield "changed card", printable_name(text)
 

@@ -29,7 +29,7 @@ from facechain.gan.data.fairface import (
 )
 from facechain.gan.data.identities import OTHER_LABELS
 from facechain.gan.data.ingest_statistics import IngestStatistics
-from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, match_tables
+from facechain.gan.data.label_path_matching import TableValues, match_tables
 from facechain.gan.data.list_files import list_files
 from facechain.gan.data.reading_rules import LATEST_RULES, ReadingRules
 from facechain.gan.errors import DatasetError
@@ -171,7 +171,7 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
         name = PurePosixPath(file.path).name
         if name.lower() in {LABELS_NAME, *OTHER_LABELS}:
             rows = read_table(file, lambda columns: columns >= COLUMNS.keys()) or ()
-            values = {row.value(FILE_COLUMNS): _read_labels(row) for row in rows}
+            values = {row.file(faces.rules): _read_labels(row) for row in rows}
             rank = 0 if name.lower() in OTHER_LABELS else len(tables)  # later tables decide
             tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=values))
         else:

@@ -179,7 +179,12 @@ def _write_detail(
 
 
 def check_publishable(source: ImageFolder, count: int) -> None:
-    """Raise `ConfigError` if the labels of a folder's first `count` images are too large to be published."""
+    """Raise `ConfigError` if a folder has a table that cannot be used, or its first `count` images have too many labels."""
+    if (error := source.unusable_table) is not None:
+        raise ConfigError(
+            f"the labels cannot be published: {error.message}",
+            advice=f"{error.advice or 'correct the table'}, or omit --publish-labels",
+        )
     table, indices = source.labels.table(source.names, is_private=False), range(min(count, len(source.names)))
     _published(_declared_columns(table, source.labels.numbers, indices, bytes(32)), indices, bytes(32))
 

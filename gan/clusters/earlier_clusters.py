@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import hashlib
 import io
 from collections.abc import Mapping
@@ -17,7 +16,8 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import DatasetError
 from facechain.gan.result_folders import folder_stages
 from facechain.media.dataset import layout
-from facechain.system.files.text_tables import CsvRows, detect_dialect
+from facechain.system.errors import FileRejected
+from facechain.system.files.text_tables import read_csv
 
 from .clustering import WITHHELD, SmallClusters, project_attributes
 from .face_attributes import WEIGHTS, FaceFeatures
@@ -123,17 +123,23 @@ def _read_model(path: Path) -> tuple[str, tuple[Floats, Floats, Floats]]:
 
 
 def _read_labels(path: Path, clusters: int) -> NDArray[np.int64]:
-    """Read the second column of a table of labels, which a spreadsheet may have saved again."""
+    """Read each image's cluster from a table, which a spreadsheet may have saved again."""
     data = path.read_bytes() if path.is_file() else b""
-    dialect = detect_dialect(data, lambda cells: [cell.lower() for cell in cells[:2]] == ["file", "cluster"])
-    if dialect is None:
+    # The names of the files are not needed, so they may be in any encoding.
+    table = read_csv(
+        str(path), lambda: io.BytesIO(data), {"file", "cluster"}.issubset, strict=False, errors="replace"
+    )
+    if table is None:
         raise DatasetError(f"{path} is missing, or does not have the columns `file` and `cluster`")
     numbers = {str(number): number for number in range(clusters)} | {WITHHELD_NAME: WITHHELD}
-    rows = CsvRows(io.StringIO(data.decode(dialect.encoding, "replace"), newline=None), dialect, strict=False)
+    labels, place = [], table.headings.index("cluster")
     try:
-        labels = [numbers[cells[1].strip()] for place, cells in enumerate(rows) if place and any(cells)]
-    except (csv.Error, LookupError) as error:
-        raise DatasetError(f"{path} line {rows.line} does not name one of the {clusters} clusters") from error
+        for line, cells in table.rows:
+            if (label := numbers.get("".join(cells[place : place + 1]).strip())) is None:
+                raise DatasetError(f"{path} line {line} does not name one of the {clusters} clusters")
+            labels.append(label)
+    except FileRejected as error:
+        raise DatasetError(error.message) from error
     if max(labels, default=WITHHELD) == WITHHELD:
         raise DatasetError(f"{path} does not list any image in a cluster")
     return np.array(labels, dtype=np.int64)

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from .csv_tables import read_table, read_text
-from .label_path_matching import FILE_COLUMNS, PERSON_COLUMNS
+from .csv_tables import read_file_table, read_text
+from .label_path_matching import PERSON_COLUMNS
 from .list_files import File
 from .reading_rules import ReadingRules
 
@@ -34,15 +34,13 @@ def read_identity_list(file: File, rules: ReadingRules) -> dict[str, str]:
         return {
             pair[1]: f"celeba_{pair[2]}" for line in lines if (pair := _PLAIN_LINE.fullmatch(line.strip()))
         }
-    pairs = _by_headings(file) or _by_position(lines)
+    pairs = _by_headings(file, rules) or _by_position(lines)
     return {image: f"celeba_{number}" for image, number in pairs}
 
 
-def _by_headings(file: File) -> list[tuple[str, str]]:
-    rows = read_table(
-        file, lambda names: not (names.isdisjoint(FILE_COLUMNS) or names.isdisjoint(PERSON_COLUMNS))
-    )
-    cells = ((row.value(FILE_COLUMNS), _NUMBER.fullmatch(row.value(PERSON_COLUMNS))) for row in rows or ())
+def _by_headings(file: File, rules: ReadingRules) -> list[tuple[str, str]]:
+    rows = read_file_table(file, PERSON_COLUMNS, rules)
+    cells = ((row.file(rules), _NUMBER.fullmatch(row.value(PERSON_COLUMNS))) for row in rows or ())
     return [(image, number[1]) for image, number in cells if image and number]
 
 

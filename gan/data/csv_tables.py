@@ -1,42 +1,26 @@
-"""Read CSV tables as people and spreadsheets write them, detecting the encoding, delimiter and header row.
+"""Reads the CSV tables of a data set strictly, with each row's cells by their column.
 
-The header is recognised by the columns that the caller needs, so title rows may precede it. An ambiguous
-encoding, such as a legacy code page, is rejected with the line number and a remedy.
+The header is recognised by the columns that the caller needs, so title rows may precede it.
 """
 
 from __future__ import annotations
 
-import csv
-import io
 import re
-import unicodedata
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import IO, Final
+from typing import Final
 
 from facechain.gan.errors import DatasetError
-from facechain.system.files.text_tables import (
-    CELL_CHARACTERS_MAX,
-    SAMPLE_BYTES,
-    CsvRows,
-    Dialect,
-    detect_dialect,
-    detect_encoding,
-)
+from facechain.system.errors import FileRejected
+from facechain.system.files.text_decoding import decode_file, decode_text
+from facechain.system.files.text_tables import SAMPLE_BYTES, CsvTable, IsHeader, plain_cell, read_csv
 
 from .list_files import File
+from .reading_rules import ReadingRules
 
 MAX_TABLE_BYTES: Final = 2**30
-MAX_LINE_CHARACTERS: Final = CELL_CHARACTERS_MAX
-
-SHOWN_BYTES: Final = 40
-"""Number of bytes that an error message shows on each side of an undecodable byte."""
-
-_ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
-"""Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
 
 Columns = frozenset[str]
-IsHeader = Callable[[Columns], bool]
 
 _NUMBER: Final = re.compile(r"[-+]?[\d.,]+(e[-+]?\d+)?", re.IGNORECASE)
 
@@ -61,6 +45,11 @@ class CsvRow:
         """Return the cell in the first of these columns that exists, or "" if none does."""
         return next((self.cells[name] for name in names if name in self.cells), "")
 
+    def file(self, rules: ReadingRules) -> str:
+        """Return the file that the row names, or "" if it names none."""
+        column = rules.file_column(self.cells)
+        return "" if column is None else self.cells[column]
+
 
 def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
     """Return the rows below the first line that `is_header` accepts, or None if there is no such line.
@@ -70,10 +59,15 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
     """
     if file.size_bytes > MAX_TABLE_BYTES:
         raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
-    with file.open() as opened:
-        sample = opened.read(SAMPLE_BYTES)
-    form = detect_dialect(sample, lambda cells: is_header(frozenset(map(_column, cells))))
-    return None if form is None else _rows(file, form)
+    table = read_csv(file.path, file.open, is_header, strict=True)
+    return None if table is None else _rows(table)
+
+
+def read_file_table(file: File, columns: Sequence[str], rules: ReadingRules) -> Iterator[CsvRow] | None:
+    """Like `read_table`, for a table with a column that names the files, and at least one of `columns`."""
+    return read_table(
+        file, lambda names: rules.file_column(names) is not None and not names.isdisjoint(columns)
+    )
 
 
 def split_cell_lines(rows: Sequence[CsvRow], columns: Sequence[str]) -> list[int]:
@@ -104,76 +98,25 @@ def read_text(file: File, max_bytes: int) -> str:
     Raises:
         DatasetError: the file is too large, or is not valid in the detected encoding.
     """
-    data = file.read(max_bytes)
-    encoding = detect_encoding(data)
     try:
-        return data.decode(encoding)
-    except UnicodeDecodeError as error:
-        raise _unreadable(file, encoding, "text") from error
+        return decode_file(file.path, file.read(max_bytes))
+    except FileRejected as error:
+        raise DatasetError(error.message, advice=error.advice) from error
 
 
 def first_line(file: File) -> str:
     """Return a file's first line, for the error message when a table lacks the expected columns."""
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
-    lines = sample.decode(detect_encoding(sample), "replace").split("\n", 1)
-    return lines[0].strip()
+    return decode_text(sample, "replace").partition("\n")[0].strip()
 
 
-def _column(name: str) -> str:
-    return _plain(name).lower()
-
-
-def _plain(cell: str) -> str:
-    """Normalise a cell: replace special whitespace with spaces, strip it, and apply Unicode NFC."""
-    return unicodedata.normalize("NFC", _ODD_WHITESPACE.sub(" ", cell).strip())
-
-
-def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
-    with io.TextIOWrapper(opened, encoding=encoding, newline=None) as text:
-        for number, line in enumerate(iter(lambda: text.readline(MAX_LINE_CHARACTERS + 1), ""), 1):
-            if len(line) > MAX_LINE_CHARACTERS:
-                raise DatasetError(
-                    f"{file.path} line {number} is too long; the limit is {MAX_LINE_CHARACTERS} characters"
-                )
-            yield line
-
-
-def _rows(file: File, form: Dialect) -> Iterator[CsvRow]:
-    with file.open() as opened:
-        text = _lines(file, opened, form.encoding)
-        reader = CsvRows(text, form, strict=True)
-        try:
-            rows = iter(reader)
-            columns = tuple(map(_column, next(rows)))
-            named = max((number for number, name in enumerate(columns, 1) if name), default=0)
-            for cells in rows:
-                if any(values := tuple(map(_plain, cells))):
-                    by_column = dict(zip(columns, values, strict=False))
-                    yield CsvRow(line=reader.line, cells=by_column, surplus=values[named:], headings=columns)
-        except UnicodeDecodeError as error:
-            raise _unreadable(file, form.encoding) from error
-        except csv.Error as error:
-            raise DatasetError(f"{file.path} line {reader.line} cannot be read as CSV: {error}") from error
-
-
-def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
-    """Return an error that shows the file's first line that is invalid in `encoding`.
-
-    The file's actual encoding cannot be detected, so the error asks the user to save the file as UTF-8.
-    """
-    number, start, line = 1, 0, b""
-    with file.open() as opened:
-        for number, raw in enumerate(_lines(file, opened, "latin-1"), 1):  # noqa: B007 - used after the loop
-            line = raw.encode("latin-1")
-            try:
-                line.decode(encoding)
-            except UnicodeDecodeError as error:
-                start = error.start
-                break
-    around = line[max(0, start - SHOWN_BYTES) : start + SHOWN_BYTES]
-    return DatasetError(
-        f"{file.path} line {number} cannot be read as UTF-8: "
-        f"{around.strip().decode('ascii', 'backslashreplace')}",
-        advice=f"save it as '{form} UTF-8'",
-    )
+def _rows(table: CsvTable) -> Iterator[CsvRow]:
+    named = max((number for number, name in enumerate(table.headings, 1) if name), default=0)
+    try:
+        for line, cells in table.rows:
+            values = tuple(map(plain_cell, cells))
+            by_column = dict(zip(table.headings, values, strict=False))
+            yield CsvRow(line=line, cells=by_column, surplus=values[named:], headings=table.headings)
+    except FileRejected as error:
+        raise DatasetError(error.message, advice=error.advice) from error

@@ -18,10 +18,9 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from .celeba_identities import read_identity_list
-from .csv_tables import Columns, CsvRow, first_line, read_table, split_cell_lines
+from .csv_tables import CsvRow, first_line, read_file_table, split_cell_lines
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
 from .label_path_matching import (
-    FILE_COLUMNS,
     PERSON_COLUMNS,
     TableValues,
     match_each_alone,
@@ -115,7 +114,7 @@ class IdentityResolver:
             self._celeba |= named
             self._listed[file.path] = TableValues(folder="", values=named)
         elif name.lower() in {LABELS_NAME, *OTHER_LABELS}:
-            rows = read_table(file, _is_header)
+            rows = read_file_table(file, PERSON_COLUMNS, self._rules)
             if rows is None:
                 self._census.leave(UNUSED_TABLE)
                 self._census.remarks.append(
@@ -137,7 +136,7 @@ class IdentityResolver:
         named, placeholders = [], []
         split = set(split_cell_lines(rows, PERSON_COLUMNS))
         for row in rows:
-            image, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
+            image, who = row.file(self._rules), row.value(PERSON_COLUMNS)
             if row.line in split:
                 who = ""
             elif who and is_placeholder(who):
@@ -231,10 +230,6 @@ def people_remarks(identities: Sequence[str], source: PeopleSource) -> list[str]
 def folder_of(name: str) -> PurePosixPath:
     """Return the folder that directly contains a data set's file. Archives from Windows may use backslashes."""
     return PurePosixPath(name.replace("\\", "/")).parent
-
-
-def _is_header(columns: Columns) -> bool:
-    return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(PERSON_COLUMNS))
 
 
 def normalise_name(name: str) -> str:

@@ -16,8 +16,6 @@ from facechain.system.files.file_names import comparable_path
 
 Value = TypeVar("Value", bound=Hashable)
 
-FILE_COLUMNS: Final = ("file", "filename", "file_name", "file name", "path", "image", "image_id")
-"""Accepted names for the table column that contains an image's file name."""
 PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
 
 

@@ -9,32 +9,27 @@ from __future__ import annotations
 import json
 import math
 import re
-import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final
 
-from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.errors import DatasetError
-from facechain.system.files.text_tables import json_rows
+from facechain.system.files.text_tables import file_column, json_rows, typed_column
 
-from .csv_tables import MAX_TABLE_BYTES, Columns, first_line, read_table, read_text, split_cell_lines
+from .csv_tables import MAX_TABLE_BYTES, first_line, read_table, read_text, split_cell_lines
 from .ingest_statistics import IngestStatistics
-from .label_path_matching import FILE_COLUMNS, PERSON_COLUMNS, TableValues, match_tables
+from .label_path_matching import PERSON_COLUMNS, TableValues, match_tables
 from .list_files import File
 
 MAX_COLUMNS: Final = 256
 _TABLE_NAME: Final = re.compile(r"(metadata|labels)(\.(jsonl|csv|tsv|txt))+")
 _OTHER_TABLE: Final = re.compile(r".*\.(jsonl|csv|tsv|xlsx?|ods|parquet)|(metadata|labels|dataset)\.json")
-_FILE_COLUMNS: Final = ("file_name", *FILE_COLUMNS, "image_path", "file_path", "filepath", "image_name")
 _NO_HEADING: Final = re.compile(r"|unnamed: \d+")
 """Matches the heading of the row numbers that pandas adds."""
-_MISSING: Final = frozenset({"na", "n/a", "#n/a", "nan", "null", "-"})
-_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]{0,17})(\.[0-9]+)?(e[-+]?[0-9]{1,2})?")
-"""Matches a number. One with leading zeros, or too long for 64 bits, is an identifier."""
-_THOUSANDS: Final = re.compile(r"-?[1-9]\d{0,2},\d{3}")
+_NAMING_ADVICE: Final = "save it as CSV UTF-8 under the name labels.csv"
+_COLUMN_ADVICE: Final = "give the table a `file_name` column with each image's path"
 
 Cells = dict[str, object]
 
@@ -54,6 +49,16 @@ class LabelTables:
         self._tables: dict[str, list[_Row]] = {}
         self._names: dict[str, None] = {}
         self._problems: defaultdict[str, list[str]] = defaultdict(list)
+        self._unusable: list[DatasetError] = []
+        self._passed_over: list[DatasetError] = []
+        """The errors for files that may or may not be meant as label tables."""
+
+    def unusable(self, *, has_labels: bool) -> DatasetError | None:
+        """Return why a label table was not used, or None if all were. Call `columns` first.
+
+        A table with another name counts only if the folder has no labels at all.
+        """
+        return next(iter(self._unusable if has_labels else (*self._unusable, *self._passed_over)), None)
 
     def take(self, file: File) -> bool:
         """Read `file` if it is a label table, and return whether it is used. Nothing of a malformed one is used."""
@@ -61,6 +66,7 @@ class LabelTables:
             return self._read(file)
         except DatasetError as error:
             self._statistics.remarks.append(f"warning: ignoring a label table: {error}")
+            self._unusable.append(error)
             return False
 
     def _read(self, file: File) -> bool:
@@ -70,18 +76,23 @@ class LabelTables:
                 self._problems[
                     "tables ignored because they are not named like labels.csv or metadata.jsonl"
                 ].append(file.path)
+                error = DatasetError(f"{file.path} is not read as a label table", advice=_NAMING_ADVICE)
+                self._passed_over.append(error)
             return False
         rows = [_row(*item) for item in (_json_rows if ".jsonl" in name else _csv_rows)(file)]
         if not any(row.file for row in rows):
-            self._problems["tables with no labels or no `file_name` column"].append(
-                f"{file.path}, which starts with {first_line(file)[:80]!r}"
-            )
+            place = f"{file.path}, which starts with {first_line(file)[:80]!r}"
+            self._problems["tables with no labels or no `file_name` column"].append(place)
+            error = DatasetError(f"{place}, has no labels or no `file_name` column", advice=_COLUMN_ADVICE)
+            # Some programs keep a list of classes in `labels.txt`.
+            (self._passed_over if name == "labels.txt" else self._unusable).append(error)
             return False
         names = self._names | dict.fromkeys(name for row in rows for name in row.cells)
         if len(names) > MAX_COLUMNS:
             raise DatasetError(
                 f"{file.path} brings the total number of columns to {len(names):,}; the limit is "
-                f"{MAX_COLUMNS}"
+                f"{MAX_COLUMNS}",
+                advice="remove some columns",
             )
         self._tables[file.path], self._names = rows, names
         self._statistics.tables += 1
@@ -91,8 +102,10 @@ class LabelTables:
         """Return each column by its name in lower case, with a value or None for each of the images `paths`."""
         columns: dict[str, list[object]] = {name: [None] * len(paths) for name in self._names}
         unlisted = set(range(len(paths)) if self._tables else ())
+        unmatched = dict(self._tables)
         for table, row, index in self._matches(paths):
             unlisted.discard(index)
+            unmatched.pop(table, None)
             for name, value in row.cells.items():
                 if value is not None:
                     if (earlier := columns[name][index]) not in (None, value) and str(earlier) != str(value):
@@ -100,6 +113,13 @@ class LabelTables:
                             f"{name!r} in {table} line {row.line}"
                         )
                     columns[name][index] = value
+        self._unusable += (
+            DatasetError(
+                f"{table} does not match any image: it lists {rows[0].file[:80]!r}, but the images have names such as {paths[0]!r}",
+                advice=_COLUMN_ADVICE,
+            )
+            for table, rows in unmatched.items()
+        )
         self._problems["images not listed in any table"] = [paths[index] for index in sorted(unlisted)]
         self._statistics.remarks += (
             f"{kind}: {len(places):,}, starting with {places[0]}"
@@ -136,14 +156,10 @@ class LabelTables:
 
 
 def _row(line: int, cells: Cells) -> _Row:
-    file = cells.pop(_file_column(frozenset(cells)), None)
+    column = file_column(cells)
+    file = None if column is None else cells.pop(column)
     labels = {name: value for name, value in cells.items() if not _NO_HEADING.fullmatch(name)}
     return _Row(line=line, file="" if file is None else str(file), cells=labels)
-
-
-def _file_column(columns: Columns) -> str:
-    """Return the column that names the image, or "file_name" if there is none."""
-    return next((name for name in _FILE_COLUMNS if name in columns), _FILE_COLUMNS[0])
 
 
 def _json_rows(file: File) -> Iterator[tuple[int, Cells]]:
@@ -161,10 +177,15 @@ def _finite(text: str) -> float | None:
 
 
 def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
-    rows = list(read_table(file, lambda names: _file_column(names) in names and len(names - {""}) > 1) or ())
+    rows = list(
+        read_table(file, lambda names: file_column(names) is not None and len(names - {""}) > 1) or ()
+    )
     headings = Counter(filter(None, rows[0].headings if rows else ()))
     if len(headings) > MAX_COLUMNS + 1:
-        raise DatasetError(f"{file.path} has {len(headings):,} columns; the limit is {MAX_COLUMNS}")
+        raise DatasetError(
+            f"{file.path} has {len(headings):,} columns; the limit is {MAX_COLUMNS}",
+            advice="remove some columns",
+        )
     if twice := [name for name, count in headings.items() if count > 1]:
         raise DatasetError(f"{file.path} has two columns named {twice[0]!r}", advice="rename one of them")
     if split := split_cell_lines(rows, PERSON_COLUMNS):
@@ -173,26 +194,14 @@ def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
             advice='put quotes around values that contain a comma, as in "Lee, Ann", and give every column '
             "a heading",
         )
-    named = _file_column(frozenset(headings))
+    named = file_column(headings) or ""
     rows = [
         row for row in rows if row.cells.get(named, "").lower() != named
     ]  # joined tables repeat their header
-    columns = {name: _parsed([row.cells.get(name, "") for row in rows]) for name in headings}
+    columns = {name: typed_column([row.cells.get(name, "") for row in rows]) for name in headings}
     for place, row in enumerate(rows):
         cells = {name: values[place] for name, values in columns.items()}
         yield row.line, cells | {named: row.cells.get(named)}
-
-
-def _parsed(cells: list[str]) -> list[object]:
-    """Return the cells of a column as numbers or truth values if all are such, and otherwise as text."""
-    texts = [unicodedata.normalize("NFKC", cell).lower().replace("\N{MINUS SIGN}", "-") for cell in cells]
-    texts = ["" if text in _MISSING else text for text in texts]
-    if any("," in text and not _THOUSANDS.fullmatch(text) for text in texts):
-        texts = [text.replace(",", ".") for text in texts]
-    filled = set(texts) - {""}
-    if filled and (filled <= {"true", "false"} or all(map(_NUMBER.fullmatch, filled))):
-        return [parse_json(text) if text else None for text in texts]
-    return [cell or None for cell in cells]
 
 
 def _of_one_type(values: list[object]) -> list[object]:

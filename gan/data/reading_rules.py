@@ -6,6 +6,7 @@ data later uses them again: the resumed run, its release filter and its reports.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 from enum import IntEnum
 from pathlib import Path
@@ -14,12 +15,14 @@ from typing import Final
 from facechain.gan.errors import DatasetError
 from facechain.gan.json_files import read_document
 from facechain.system.errors import ExplainedError
+from facechain.system.files.text_tables import file_column
 
 DATASET_FILE: Final = "dataset.json"
 FILES: Final = "files"
 """The key in `dataset.json` for the counts of used and skipped files. A stored run may lack it."""
 READING_RULES: Final = "reading_rules"
 """The name under which the rules are recorded: within `FILES`, and in the details of the data set's stage."""
+_FIRST_FILE_COLUMNS: Final = ("file", "filename", "file_name", "file name", "path", "image", "image_id")
 
 
 class ReadingRules(IntEnum):
@@ -30,7 +33,10 @@ class ReadingRules(IntEnum):
     SECOND = 2
     """Skips the recycle bins and snapshots of network drives, and reads CelebA's identity list like any table."""
     THIRD = 3
-    """Also fills transparent areas with white, and keeps the copies of an image on one side of the split."""
+    """Also fills transparent areas with white, and keeps the copies of an image on one side of the split.
+
+    A table's file column is the one that `produce` and `audit` take.
+    """
     FIRST_ON_WHITE = 4
     SECOND_ON_WHITE = 5
     """These two fill transparent areas too, for a new run that must keep the split of an older one."""
@@ -47,6 +53,12 @@ class ReadingRules(IntEnum):
     @property
     def joins_copies(self) -> bool:
         return self is ReadingRules.THIRD
+
+    def file_column(self, headings: Collection[str]) -> str | None:
+        """Return the heading of the column that names each row's image, or None if there is none."""
+        if self is ReadingRules.THIRD:
+            return file_column(headings)
+        return next((name for name in _FIRST_FILE_COLUMNS if name in headings), None)
 
     def inherited(self) -> ReadingRules:
         """Return the rules of a new run that holds out the same images as a run with these rules."""

@@ -64,6 +64,8 @@ class ImageFolder:
     """The folders with real faces from `facechain crop` that images come from."""
     verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
     """What facechain recorded against publishing these images, if it generated them."""
+    unusable_table: DatasetError | None = field(default=None, compare=False)
+    """Why a table's labels are not among `labels`, if there is such a table."""
 
     def listing_digest(self) -> str:
         """Return a hash of the images' names, file sizes and labels, by which a later run notices a change."""
@@ -109,6 +111,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         columns.pop(CLUSTER, None)
     if folders_are_people is None and any(terms):  # the subfolders are facechain's own outputs
         folders_are_people = False
+    labels = _labels(columns, names, statistics, folders_are_people=folders_are_people)
     return ImageFolder(
         path=path,
         names=tuple(names),
@@ -119,7 +122,8 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         real_faces=origin.real_faces or tuple(crops),
         verdict=GeneratorVerdict.of_all(verdicts),
         terms=combined_terms([*terms, *_terms_behind_links(path, names)]),
-        labels=_labels(columns, names, statistics, folders_are_people=folders_are_people),
+        labels=labels,
+        unusable_table=tables.unusable(has_labels=bool(labels.columns or labels.people)),
     )
 
 

@@ -130,7 +130,7 @@ def open_faces(
         resolution: side length in pixels of the returned images; other sizes are resized, see `PREPARATION`.
         need_labels: if True, an image without a class is an error. If False, labels are not read.
         progress: called with the number of images decoded so far.
-        rules: which folders are skipped. For the data of an existing training run, pass that run's rules.
+        rules: how files and tables are read. For the data of an existing training run, pass that run's rules.
 
     Raises:
         DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
@@ -146,7 +146,7 @@ def open_faces(
         finish=to_grey,
         progress=progress,
     )
-    labels = LabelResolver(census)
+    labels = LabelResolver(census, rules)
     rows: dict[int, ExpressionLabel] = {}
     for file in _files(path, census, rules):
         side = _side(usage_by_folder(file.path))

@@ -13,11 +13,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Final
 
-from facechain.gan.data.csv_tables import Columns, CsvRow, first_line, read_table
+from facechain.gan.data.csv_tables import Columns, CsvRow, first_line, read_file_table, read_table
 from facechain.gan.data.identities import LABELS_NAME
 from facechain.gan.data.ingest_statistics import IngestStatistics
-from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, fill_gaps, values_by_file
+from facechain.gan.data.label_path_matching import TableValues, fill_gaps, values_by_file
 from facechain.gan.data.list_files import File
+from facechain.gan.data.reading_rules import ReadingRules
 from facechain.gan.errors import DatasetError
 
 from .classes import CLASS_NUMBERS, CLASSES
@@ -163,8 +164,8 @@ def read_votes(file: File) -> Iterator[CsvRow] | None:
 class LabelResolver:
     """Collects a data set's label tables, then finds the label of each image."""
 
-    def __init__(self, census: IngestStatistics) -> None:
-        self._census = census
+    def __init__(self, census: IngestStatistics, rules: ReadingRules) -> None:
+        self._census, self._rules = census, rules
         self._tables: list[TableValues[ExpressionLabel]] = []
         self.votes: list[ExpressionLabel] = []
         """The labels from FERPlus, a relabelling of the FER2013 data set, in the row order of FER2013's table."""
@@ -173,13 +174,13 @@ class LabelResolver:
         """If `file` is a table of labels, remember its labels and return True. Otherwise return False."""
         name = PurePosixPath(file.path).name
         if name.lower() == LABELS_NAME:
-            rows = read_table(file, _is_header)
+            rows = read_file_table(file, CLASS_COLUMNS, self._rules)
             if rows is None:
                 raise DatasetError(
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
                     advice="the table needs a `file` column and a `name` or `label` column",
                 )
-            listed = ((row.line, row.value(FILE_COLUMNS), row_label(file, row)) for row in rows)
+            listed = ((row.line, row.file(self._rules), row_label(file, row)) for row in rows)
             values, disputes = values_by_file(file.path, listed, what="class or usage")
             self._census.remarks += disputes
             self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))
@@ -206,10 +207,6 @@ class LabelResolver:
             if None in labels:
                 fill_gaps(table, paths, labels)
         return [_resolve_label(path, label) for path, label in zip(paths, labels, strict=True)]
-
-
-def _is_header(columns: Columns) -> bool:
-    return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(CLASS_COLUMNS))
 
 
 def _resolve_label(path: str, row: ExpressionLabel | None) -> ExpressionLabel:

@@ -92,7 +92,7 @@ class Listing:
     images: set[str] = field(default_factory=set)
     """The image files, and the archives and tables whose images were checked."""
     tables: set[str] = field(default_factory=set)
-    """The tables of labels that were compared."""
+    """The tables of labels that were compared, or whose encoding already keeps the audit from passing."""
     texts: set[str] = field(default_factory=set)
     own: set[str] = field(default_factory=set)
     """The paths that facechain's own files have."""
@@ -117,6 +117,7 @@ class Listing:
             paths(*contents.images, *contents.hidden_images, *contents.columnar, *contents.damaged) - unknown
         )
         self.tables |= {prefix + table.name for table in contents.tables.tables} - unknown
+        self.tables |= {prefix + name for name in contents.tables.undecodable} - unknown
         self.texts |= {prefix + name for name in contents.texts} & self.names - unknown
         self.own |= {prefix + name for name in (*contents.own_files, *_OWN_TEXTS)} - unknown
         self.columnar += contents.columnar.values()

@@ -6,39 +6,35 @@ as in a WebDataset, counts as a table of one row.
 
 from __future__ import annotations
 
-import csv
 import io
 import json
 import posixpath
 import re
+import unicodedata
 from collections import defaultdict, deque
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import LEADS_OUT
-from facechain.system.files.text_decoding import unreadable_byte
-from facechain.system.files.text_tables import CsvRows, detect_dialect, detect_encoding, json_rows
+from facechain.system.files.text_decoding import UndecodableText, decode_file, decode_text
+from facechain.system.files.text_tables import (
+    column_key,
+    file_column,
+    json_rows,
+    plain_cell,
+    read_csv,
+    typed_column,
+)
 
 from .table import FILE_NAME
 
 TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")
-FILE_COLUMNS: Final = (
-    FILE_NAME,
-    "filename",
-    "file",
-    "path",
-    "image_path",
-    "file_path",
-    "filepath",
-    "image",
-    "image_name",
-    "image_id",
-)
-"""The columns that may name a row's file, in order of preference."""
 
 SIDECARS: Final = "*.json"
 """How an answer names all JSON files beside images."""
@@ -47,6 +43,9 @@ LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.pa
 """The tables that `datasets` reads together with image files."""
 _FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
 """Matches the columns whose values `datasets` opens as files."""
+
+_Row = tuple[Mapping[str, object] | None, str | None]
+"""A row's values with its JSON if that is at hand, or None with the reason why a line is no row."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -84,12 +83,21 @@ class LabelRow:
     table: LabelTable
     content: str | Mapping[str, object]
 
-    def labels(self, known: Container[str]) -> Mapping[str, object]:
-        """Return a value for each column of the table. The fields of a structure that is no `known` label are columns."""
+    def labels(self, known: Collection[str]) -> Mapping[str, object]:
+        """Return a value for each column of the table, under the name of the `known` label that its heading spells.
+
+        The fields of a structure that is no known label are columns.
+        """
         content = parse_json(self.content) if isinstance(self.content, str) else self.content
         values = {name: content.get(name) for name in self.table.columns}
         if not self.table.has_structures:
-            return values
+            lacking = {column_key(name): name for name in known if name not in values}
+            if not lacking:
+                return values
+            return {
+                name if name in known else lacking.pop(column_key(name), name): cell
+                for name, cell in values.items()
+            }
         flat: dict[str, object] = {}
         waiting = deque(values.items())
         while waiting:
@@ -118,6 +126,10 @@ class LabelTables:
         """Each table that makes `datasets` open something else than an image of the data set, with that path."""
         self.unusable: dict[str, str] = {}
         """Why a table cannot be compared, by its path."""
+        self.undecodable: dict[str, UndecodableText] = {}
+        """The tables that label these images and are in an unknown encoding. Tables of other files are not listed."""
+        self._undecoded: dict[str, tuple[str, UndecodableText]] = {}
+        """The table in an unknown encoding that names each of these paths, with its error."""
 
     def __bool__(self) -> bool:
         """Whether any row is tied to an image."""
@@ -132,18 +144,39 @@ class LabelTables:
         """Take those rows of the tables around this folder, whose path is `prefix`, that name its images."""
         for image in self._images if outer._untied else ():
             self._rows[image] += outer._untied.pop(prefix + image, ())
+        for image in self._images if outer._undecoded else ():
+            if (found := outer._undecoded.get(prefix + image)) is not None:
+                outer.undecodable.setdefault(*found)
 
     def rows_of(self, image: str) -> list[LabelRow]:
         """Return the rows that name an image file."""
         return self._rows.get(image, [])
 
-    def add_text(self, name: str, data: bytes) -> None:
-        """Add a table in JSON Lines or CSV."""
-        is_csv = name.lower().endswith((".csv", ".tsv"))
-        self.add(LabelTable(name=name, is_text=is_csv), _csv_rows(data) if is_csv else _json_rows(name, data))
+    def add_text(self, name: str, data: bytes, *, is_typed: bool = False) -> None:
+        """Add a table in JSON Lines or CSV. With `is_typed`, a CSV column of numbers has numbers instead of text."""
+        table = LabelTable(name=name, is_text=name.lower().endswith((".csv", ".tsv")))
+        read = _csv_rows if table.is_text else _json_rows
+        rows = read(name, data, "strict")
+        try:
+            self.add(table, _typed(rows) if is_typed and table.is_text else rows)
+        except UndecodableText as error:
+            with suppress(FileRejected):
+                self._note_undecodable(table, read(name, data, "replace"), error)
 
-    def add(self, table: LabelTable, rows: Iterable[tuple[Mapping[str, object] | None, str | None]]) -> None:
-        """Add a table's rows, each with its JSON if that is at hand. A malformed row does not hide the others."""
+    def _note_undecodable(self, table: LabelTable, rows: Iterable[_Row], error: UndecodableText) -> None:
+        """Tell from the legible part of a table whether it is about these images. None of its labels are used."""
+        for values, _ in rows:
+            if values is None or (column := _file_column_of(values)) is None:
+                continue
+            path = str(values[column])
+            is_garbled_image = "\ufffd" in path and posixpath.splitext(path)[1].lower() in IMAGE_SUFFIXES
+            if table.is_loaded or is_garbled_image or self._find(table, path) or self._by_name(path):
+                self.undecodable[table.name] = error
+                return
+            self._undecoded[self._place(table, path)] = (table.name, error)
+
+    def add(self, table: LabelTable, rows: Iterable[_Row]) -> None:
+        """Add a table's rows. A malformed row does not hide the others. Raises UndecodableText."""
         found: list[tuple[str, LabelRow]] = []
         try:
             for number, (values, line) in enumerate(rows, 1):
@@ -152,14 +185,15 @@ class LabelTables:
                     continue
                 if table.is_loaded:
                     self.leading_out += ((table.name, path) for path in self._other_files(table, values))
-                column = next((name for name in FILE_COLUMNS if isinstance(values.get(name), str)), None)
-                if column is None:
+                if (column := _file_column_of(values)) is None:
                     self.unusable.setdefault(table.name, f"row {number} of {table.name} has no {FILE_NAME}")
                     continue
                 table.columns.update(dict.fromkeys(name for name in values if name != column))
                 found.append((str(values[column]), LabelRow(table, line or json.dumps(values, default=str))))
         except FileRejected as error:
             self.unusable[table.name] = error.message
+            if isinstance(error, UndecodableText):
+                raise
         if found or table.name not in self.unusable:
             self.tables.append(table)
         for path, row in found:
@@ -190,9 +224,9 @@ class LabelTables:
         if self._by_base_name is None:
             self._by_base_name = {}
             for image in self._images:
-                name = posixpath.basename(image)
+                name = _base_name(image)
                 self._by_base_name[name] = None if name in self._by_base_name else image
-        return self._by_base_name.get(posixpath.basename(path.replace("\\", "/")))
+        return self._by_base_name.get(_base_name(path))
 
     def _other_files(
         self, table: LabelTable, values: Mapping[str, object], *, is_row: bool = True
@@ -218,13 +252,17 @@ def sidecar_names(image: str) -> tuple[str, ...]:
 
 
 def read_sidecar(name: str, data: bytes) -> LabelRow:
-    """Return the labels in the JSON file beside an image. Raise FileRejected unless it has an object."""
+    """Return the labels in the JSON file beside an image. Raise FileRejected unless it has an object.
+
+    The error is UndecodableText if only the encoding is wrong.
+    """
     try:
-        content = parse_json(_decoded(name, data))
+        content = parse_json(decode_text(data, "replace"))
     except (ValueError, RecursionError):
         content = None
     if not isinstance(content, dict):
         raise FileRejected(f"{name} is not a JSON object")
+    decode_file(name, data)
     columns = dict.fromkeys(column for column in content if column != FILE_NAME)
     return LabelRow(LabelTable(name=name, columns=columns, is_sidecar=True, has_structures=True), content)
 
@@ -238,40 +276,50 @@ def _structures(value: object) -> Iterator[Mapping[str, object]]:
             waiting += item
 
 
-def _decoded(name: str, data: bytes) -> str:
-    try:
-        return data.decode(detect_encoding(data))
-    except UnicodeDecodeError as error:
-        raise FileRejected(f"{name} contains an unreadable character: {unreadable_byte(error)}") from error
+def _base_name(path: str) -> str:
+    """Return the last name of a path. macOS stores accents as separate characters, which tables do not."""
+    return unicodedata.normalize("NFC", posixpath.basename(path.replace("\\", "/")))
 
 
-def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object] | None, str]]:
-    """Yield each row with its line, or None with the reason why a line is no row."""
-    for number, line, row in json_rows(_decoded(name, data)):
+def _file_column_of(values: Mapping[str, object]) -> str | None:
+    return file_column([name for name, value in values.items() if isinstance(value, str)])
+
+
+def _json_rows(name: str, data: bytes, errors: str) -> Iterator[_Row]:
+    text = decode_file(name, data) if errors == "strict" else decode_text(data, errors)
+    for number, line, row in json_rows(text):
         yield row, f"line {number} of {name} is not a JSON object with a {FILE_NAME}" if row is None else line
 
 
-def _csv_rows(data: bytes) -> Iterator[tuple[Mapping[str, object], None]]:
-    dialect = detect_dialect(data, lambda cells: not set(FILE_COLUMNS).isdisjoint(map(_column, cells)))
-    if dialect is None:
+def _csv_rows(name: str, data: bytes, errors: str) -> Iterator[_Row]:
+    table = read_csv(
+        name,
+        lambda: io.BytesIO(data),
+        lambda headings: file_column(headings) is not None,
+        strict=False,
+        errors=errors,
+    )
+    if table is None:
         raise FileRejected(f"it has no {FILE_NAME} column")
-    try:
-        text = data.decode(dialect.encoding)
-    except UnicodeDecodeError:
-        text = data.decode("cp1252", "replace")  # as Excel saves it
-    try:
-        rows = iter(CsvRows(io.StringIO(text, newline=None), dialect, strict=False))
-        names = list(map(_column, next(rows, [])))
-        if names.count(FILE_NAME) > 1:
-            raise FileRejected(f"it has more than one {FILE_NAME} column")
-        # A second column of the same name must not hide the first.
-        names = [f"{name}_{at}" if name in names[:at] and name else name for at, name in enumerate(names)]
-        for cells in rows:
-            if any(cell.strip() for cell in cells):
-                yield {name: cell.strip() for name, cell in zip(names, cells, strict=False) if name}, None
-    except csv.Error as error:
-        raise FileRejected(f"it is not valid CSV ({error})") from error
+    names = list(map(column_key, table.headings))
+    if names.count(FILE_NAME) > 1:
+        raise FileRejected(f"it has more than one {FILE_NAME} column")
+    # A second column of the same name must not hide the first.
+    names = [f"{key}_{at}" if key in names[:at] and key else key for at, key in enumerate(names)]
+    for _, cells in table.rows:
+        yield {key: cell.strip() for key, cell in zip(names, cells, strict=False) if key}, None
 
 
-def _column(heading: str) -> str:
-    return "_".join(heading.lower().split())
+def _typed(rows: Iterable[_Row]) -> Iterator[_Row]:
+    """Give each column of a CSV table one type, as `produce` does. The names of the files stay text."""
+    table = [dict(values or {}) for values, _ in rows]
+    columns: defaultdict[str, list[dict[str, object]]] = defaultdict(list)
+    for row in table:
+        for name in row.keys() - {file_column(row)}:
+            columns[name].append(row)
+    for name, having in columns.items():
+        for row, value in zip(
+            having, typed_column([plain_cell(str(row[name])) for row in having]), strict=True
+        ):
+            row[name] = value
+    yield from ((row, None) for row in table)

@@ -17,11 +17,11 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.portraits.options import ATTRIBUTES
+from facechain.system.files.text_tables import is_missing, plain_cell, read_number
 
 from .people import ID_BYTES, PERSON_ID
 
 _TRUTH: Final = {"yes": True, "true": True, "no": False, "false": False}
-_NUMBER: Final = re.compile(r"[-+]?\d{1,40}(\.\d{0,40})?(e[-+]?\d{1,3})?", re.IGNORECASE | re.ASCII)
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
 _PERSON_ID: Final = re.compile(f"[0-9a-f]{{{2 * ID_BYTES}}}")
 _LITERAL_CHARACTERS_MAX: Final = 2**16
@@ -33,7 +33,7 @@ def is_same_value(cell: object, label: object, *, ignores_case: bool = False) ->
     if isinstance(label, str):
         return cell == label or _is_same_text(cell, label, ignores_case=ignores_case)
     if label is None:
-        return _is_empty(cell)
+        return _is_empty(cell) or (isinstance(cell, str) and is_missing(cell))
     if isinstance(label, bool):
         return _has_truth(cell, truth=label)
     if isinstance(label, int | float):
@@ -76,9 +76,20 @@ def json_readings(cell: object, *, is_text: bool) -> list[object]:
         with suppress(RecursionError):
             readings += [structure, _plain(structure)]
     elif is_text and cell is not None:
-        with suppress(ValueError, RecursionError):
-            readings.insert(0, parse_json(str(cell).lower() or "null"))
+        readings = _text_readings(str(cell))
     return readings
+
+
+def _text_readings(cell: str) -> list[object]:
+    """Return what `produce` may have made of a cell of CSV, the likeliest first."""
+    texts: list[object] = list(dict.fromkeys((cell, plain_cell(cell))))
+    if is_missing(cell):
+        return [None, *texts]
+    if (number := read_number(cell)) is not None:
+        return [number, *texts]
+    with suppress(ValueError, RecursionError):
+        return [parse_json(cell.lower()), *texts]
+    return texts
 
 
 def _plain(value: object) -> object:
@@ -97,7 +108,8 @@ def _is_same_text(cell: object, label: str, *, ignores_case: bool) -> bool:
         return _moment(cell) == moment
     if not isinstance(cell, str):
         return False
-    return cell.strip().casefold() == label.casefold() if ignores_case else cell.strip() == label.strip()
+    text, expected = plain_cell(cell), plain_cell(label)
+    return text.casefold() == expected.casefold() if ignores_case else text == expected
 
 
 def _kind(value: object) -> str:
@@ -125,8 +137,8 @@ def _has_truth(cell: object, *, truth: bool) -> bool:
 
 
 def _number(cell: object) -> int | float | None:
-    if isinstance(cell, str) and (found := _NUMBER.fullmatch(cell.strip())):
-        return float(found[0]) if found[1] or found[2] else int(found[0])
+    if isinstance(cell, str):
+        return read_number(cell)
     if isinstance(cell, Decimal):
         return float(cell)
     if isinstance(cell, bool) or not isinstance(cell, int | float):

@@ -37,7 +37,7 @@ from facechain.system.files.file_sources import (
     unreadable,
 )
 from facechain.system.files.tar_archive import TAR_SUFFIXES
-from facechain.system.files.text_decoding import decode_text
+from facechain.system.files.text_decoding import UndecodableText, decode_marked_text
 from facechain.system.files.unreadable_forms import POINTER, why_unreadable
 from facechain.system.files.zip_bomb_limits import NestingBudget
 
@@ -193,7 +193,7 @@ class Contents:
     def read_text(self, name: str, max_bytes: int) -> str | None:
         """Return the text of a file that an editor may have saved, or None if there is no such text."""
         with suppress(FileRejected, UnicodeDecodeError):
-            return decode_text(self.read(name, max_bytes)) if name in self.names else None
+            return decode_marked_text(self.read(name, max_bytes)) if name in self.names else None
         return None
 
     def proof_files(self) -> list[str]:
@@ -423,7 +423,7 @@ class Contents:
         """Return whether scanned contents have only image files: no shards, and no labels that belong to them."""
         if self._is_one_file or self._is_in_tar or self.columnar or self.damaged:
             return False
-        return not (self.tables or self.has_shards() or self._has_sidecars())
+        return not (self.tables or self.tables.undecodable or self.has_shards() or self._has_sidecars())
 
     def without_link(self, entry: Entry) -> Entry:
         """Return `entry`, changed so that reading it fails if its file is a symbolic link.
@@ -465,6 +465,8 @@ class Contents:
             try:
                 rows.append(read_sidecar(name, self.read(name, SIDECAR_BYTES_MAX)))
                 self._sidecars.add(name)
+            except UndecodableText as error:
+                self.tables.undecodable[name] = error
             except FileRejected as error:
                 self.tables.unusable[name] = error.message
         return rows

@@ -11,7 +11,7 @@ from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.system.errors import FileRejected
 from facechain.system.files.atomic_write import staged
 from facechain.system.files.bounded_read import read_file
-from facechain.system.files.text_decoding import decode_text, unreadable_byte
+from facechain.system.files.text_decoding import decode_file
 from facechain.system.files.text_tables import json_rows
 
 from .layout import IMAGES, METADATA_FILE
@@ -67,7 +67,4 @@ def read_text(path: Path, max_bytes: int) -> str | None:
         return None
     if path.stat().st_size > max_bytes:
         raise FileRejected(f"{path} is larger than {max_bytes:,} bytes")
-    try:
-        return decode_text(read_file(str(path), max_bytes))
-    except UnicodeDecodeError as error:
-        raise FileRejected(f"{path} contains an unreadable character: {unreadable_byte(error)}") from error
+    return decode_file(str(path), read_file(str(path), max_bytes))

@@ -60,7 +60,7 @@ def _build(
         for file in files:
             if (data := folder.objects.files.attached.get(folder.batch, file.digest)) is None:
                 return None
-            tables.add_text(file.path, data)
+            tables.add_text(file.path, data, is_typed=True)
     except FileRejected:  # the list does not match the batch, and never will
         return LabelIndex()
     except OSError:

@@ -10,7 +10,7 @@ import unicodedata
 from contextlib import suppress
 from typing import Final
 
-from facechain.system.files.text_decoding import decode_text
+from facechain.system.files.text_decoding import decode_marked_text
 
 _SPECIAL_SPACE: Final = re.compile("[\u00a0\u2000-\u200a\u202f\u205f\u3000]")
 _CONTROL: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f]")
@@ -42,7 +42,7 @@ def spellings(passphrase: bytes) -> tuple[bytes, ...]:
 def is_unicode(content: bytes) -> bool:
     """Return whether `content` is UTF-8 or has a byte-order mark, so that its encoding need not be guessed."""
     try:
-        decode_text(content)
+        decode_marked_text(content)
     except UnicodeDecodeError:
         return False
     return True
@@ -54,7 +54,7 @@ def _decoded(content: bytes) -> str | None:
             if len(content) > 1 and not any(high_bytes):  # Latin letters in UTF-16 without a mark
                 return content.decode(encoding)
         if is_unicode(content):
-            return decode_text(content)
+            return decode_marked_text(content)
         if sum(byte < 0x80 for byte in content) >= _ASCII_SHARE_MIN * len(content):
             return content.decode("cp1252")
     return None

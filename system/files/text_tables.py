@@ -1,21 +1,25 @@
-"""Splits CSV and JSON Lines into rows, for every command that reads a table of labels.
+"""Reads CSV and JSON Lines as people and spreadsheets write them, for every command that takes a table.
 
-It detects the encoding, the delimiter and the header row, so that `produce` and `audit` read one table alike. The
-callers decide what the cells mean, and what to do about a malformed row.
+This module alone decides on a table's delimiter, its header row, the column that names each row's file, and what
+counts as a number. The callers decide what the other columns mean, and what to do about a table that is rejected.
 """
 
 from __future__ import annotations
 
-import codecs
 import csv
 import io
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator
+import unicodedata
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import IO, Any, Final, NamedTuple
 
 from facechain.consensus.base.bounded_json import check_depth
+from facechain.system.errors import FileRejected
+
+from .text_decoding import UndecodableText, decode_text
 
 SAMPLE_BYTES: Final = 2**16
 """Number of bytes at the start of a table that are searched for its header."""
@@ -24,70 +28,167 @@ TITLE_ROWS: Final = 20
 DELIMITERS: Final = (",", ";", "\t", "|")
 CELL_CHARACTERS_MAX: Final = 2**20
 """Size limit of a cell. Python's own limit is an eighth of this, too little for the pixels of a large face."""
-
-_BYTE_ORDER_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
+FILE_COLUMNS: Final = (
+    "file_name",
+    "file",
+    "filename",
+    "path",
+    "image_path",
+    "file_path",
+    "filepath",
+    "image",
+    "image_name",
+    "image_id",
 )
-"""Byte-order marks and their encodings. UTF-32 precedes UTF-16, because its mark starts with the same bytes."""
+"""The columns that may name a row's file, in order of preference."""
+
+_ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
+"""Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
+_MISSING: Final = frozenset({"", "na", "n/a", "#n/a", "nan", "null", "-"})
+_NUMBER: Final = re.compile(r"[-+]?[0-9]{1,40}([.,][0-9]{0,40})?(e[-+]?[0-9]{1,3})?")
+_PLAIN_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]{0,17})([.,][0-9]{1,40})?(e[-+]?[0-9]{1,2})?")
+"""Matches a number that cannot be an identifier, as one with leading zeros or too long for 64 bits can."""
+_THOUSANDS: Final = re.compile(r"-?[1-9]\d{0,2},\d{3}")
+
+IsHeader = Callable[[frozenset[str]], bool]
+"""Recognises a header row by its headings, which are plain and in lower case."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dialect:
     """How a CSV file is written."""
 
-    encoding: str
     delimiter: str
     titles: int
     """The number of rows before the header row."""
+    headings: tuple[str, ...]
+    """The header row's cells, plain and in lower case."""
 
 
-def detect_encoding(sample: bytes) -> str:
-    """Detect an encoding from a byte-order mark or from the zero bytes of UTF-16. The default is UTF-8."""
-    for mark, encoding in _BYTE_ORDER_MARKS:
-        if sample.startswith(mark):
-            return encoding
-    start = sample[:64]
-    if start[1::2].count(0) > len(start) // 4:
-        return "utf-16-le"
-    return "utf-16-be" if start[::2].count(0) > len(start) // 4 else "utf-8"
+class CsvLine(NamedTuple):
+    """One row of a CSV file, with the number of its last line, from 1."""
+
+    number: int
+    cells: list[str]
 
 
-def detect_dialect(sample: bytes, is_header: Callable[[list[str]], bool]) -> Dialect | None:
-    """Find the first row whose cells `is_header` accepts at the start of a file. Return None if there is none."""
-    encoding = detect_encoding(sample)
-    text = codecs.getincrementaldecoder(encoding)("replace").decode(sample[:SAMPLE_BYTES])
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CsvTable:
+    """A CSV file's headings, and the rows below them that are not blank. Those are read when they are taken."""
+
+    headings: tuple[str, ...]
+    rows: Iterator[CsvLine]
+
+
+def read_csv(
+    name: str,
+    open_file: Callable[[], AbstractContextManager[IO[bytes]]],
+    is_header: IsHeader,
+    *,
+    strict: bool,
+    errors: str = "strict",
+) -> CsvTable | None:
+    """Return the table that starts at the first row which `is_header` accepts, or None if there is no such row.
+
+    With `strict`, a stray or missing quotation mark is an error, and so is a line longer than a cell may be. `errors`
+    is that of `bytes.decode`. Taking the rows raises FileRejected, which is UndecodableText for another encoding.
+    """
+    with open_file() as file:
+        sample = file.read(SAMPLE_BYTES)
+    if (dialect := detect_dialect(decode_text(sample, "replace"), is_header)) is None:
+        return None
+
+    def rows() -> Iterator[CsvLine]:
+        with open_file() as file, io.TextIOWrapper(file, json.detect_encoding(sample), errors) as text:
+            yield from _rows(name, text, dialect, strict=strict)
+
+    return CsvTable(headings=dialect.headings, rows=rows())
+
+
+def detect_dialect(text: str, is_header: IsHeader) -> Dialect | None:
+    """Find the first row that `is_header` accepts at the start of a text. Return None if there is none."""
     for delimiter in DELIMITERS:
         reader = csv.reader(io.StringIO(text, newline=None), delimiter=delimiter, skipinitialspace=True)
-        try:
+        with suppress(csv.Error):
             for titles, cells in zip(range(TITLE_ROWS + 1), reader, strict=False):
-                if is_header(cells):
-                    return Dialect(encoding=encoding, delimiter=delimiter, titles=titles)
-        except csv.Error:
-            continue
+                headings = tuple(plain_cell(cell).lower() for cell in cells)
+                if is_header(frozenset(headings)):
+                    return Dialect(delimiter=delimiter, titles=titles, headings=headings)
     return None
 
 
-class CsvRows:
-    """Iterates over the rows of a CSV file, starting with its header row. Iterating raises `csv.Error`."""
+def _rows(name: str, text: IO[str], dialect: Dialect, *, strict: bool) -> Iterator[CsvLine]:
+    def lines() -> Iterator[str]:
+        while line := text.readline(CELL_CHARACTERS_MAX + 1):
+            if len(line) > CELL_CHARACTERS_MAX:
+                raise FileRejected(
+                    f"{name} line {reader.line_num + 1} is too long; the limit is {CELL_CHARACTERS_MAX} characters"
+                )
+            yield line
 
-    def __init__(self, lines: Iterable[str], dialect: Dialect, *, strict: bool) -> None:
-        """With `strict`, a stray or missing quotation mark is an error."""
-        # The limit belongs to the whole process, so a higher one that the program has set is kept.
-        csv.field_size_limit(max(csv.field_size_limit(), CELL_CHARACTERS_MAX))
-        self._reader = csv.reader(lines, delimiter=dialect.delimiter, skipinitialspace=True, strict=strict)
-        self._titles = dialect.titles
+    # The limit belongs to the whole process, so a higher one that the program has set is kept.
+    csv.field_size_limit(max(csv.field_size_limit(), CELL_CHARACTERS_MAX))
+    reader = csv.reader(
+        lines() if strict else text, delimiter=dialect.delimiter, skipinitialspace=True, strict=strict
+    )
+    try:
+        for place, cells in enumerate(reader):
+            if place > dialect.titles and any(map(plain_cell, cells)):
+                yield CsvLine(reader.line_num, cells)
+    except UnicodeDecodeError as error:
+        raise UndecodableText.of(name, error, form="CSV", lines_before=reader.line_num) from error
+    except csv.Error as error:
+        raise FileRejected(f"{name} line {reader.line_num} cannot be read as CSV: {error}") from error
 
-    @property
-    def line(self) -> int:
-        """The number of the last line that was read, from 1."""
-        return self._reader.line_num
 
-    def __iter__(self) -> Iterator[list[str]]:
-        return (cells for number, cells in enumerate(self._reader) if number >= self._titles)
+def plain_cell(cell: str) -> str:
+    """Normalise a cell: replace special whitespace with spaces, strip it, and apply Unicode NFC."""
+    return unicodedata.normalize("NFC", _ODD_WHITESPACE.sub(" ", cell).strip())
+
+
+def column_key(heading: str) -> str:
+    """Return the name by which a column is recognised: `File Name` is `file_name`."""
+    return "_".join(heading.lower().split())
+
+
+def file_column(headings: Collection[str]) -> str | None:
+    """Return the heading of the column that names each row's file, or None if there is none."""
+    if FILE_COLUMNS[0] in headings:  # `datasets` opens these files, even if the table also has `File Name`
+        return FILE_COLUMNS[0]
+    by_key = {column_key(heading): heading for heading in headings}
+    return next((by_key[key] for key in FILE_COLUMNS if key in by_key), None)
+
+
+def is_missing(cell: str) -> bool:
+    """Return whether a cell is empty, or has a word such as `NA` that programs write for a missing number."""
+    return _folded(cell) in _MISSING
+
+
+def read_number(cell: str) -> int | float | None:
+    """Return the number in a cell, which may have a decimal comma, or None if the cell has none."""
+    if (found := _NUMBER.fullmatch(_folded(cell))) is None:
+        return None
+    return float(found[0].replace(",", ".")) if found[1] or found[2] else int(found[0])
+
+
+def typed_column(cells: Sequence[str]) -> list[object]:
+    """Return the cells of a column as numbers or truth values if all are such, and otherwise as text.
+
+    An empty cell is None. A column stays text if all its commas could separate thousands, as in `1,234`.
+    """
+    texts = list(map(_folded, cells))
+    filled = set(texts) - _MISSING
+    if filled and filled <= {"true", "false"}:
+        return [text == "true" if text in filled else None for text in texts]
+    with_comma = [text for text in filled if "," in text]
+    is_ambiguous = bool(with_comma) and all(map(_THOUSANDS.fullmatch, with_comma))
+    if filled and not is_ambiguous and all(map(_PLAIN_NUMBER.fullmatch, filled)):
+        return list(map(read_number, texts))
+    return [cell or None for cell in cells]
+
+
+def _folded(cell: str) -> str:
+    return unicodedata.normalize("NFKC", cell).strip().lower().replace("\N{MINUS SIGN}", "-")
 
 
 def json_rows(text: str, **options: Any) -> Iterator[tuple[int, str, dict[str, Any] | None]]:

@@ -256,13 +256,14 @@ class BatchMatcher:
                 foreign.setdefault(row.table.name, []).append(f"{path:.80}")
             else:
                 not_compared.append(row.table.name)
-        problems = [tables.unusable.pop(METADATA_FILE)] if METADATA_FILE in tables.unusable else []
+        is_malformed = METADATA_FILE in tables.unusable and METADATA_FILE not in tables.undecodable
+        problems = [tables.unusable.pop(METADATA_FILE)] if is_malformed else []
         problems += self._obstacles
         problems += (
             f"{name} lists files that are not in the batch: {join_names(paths)}"
             for name, paths in foreign.items()
         )
-        has_table = self._labels.has_rows or METADATA_FILE in self.contents.names
+        has_table = self._labels.has_rows or METADATA_FILE in self.contents.names or bool(tables.undecodable)
         return self._labels.result(
             problems=problems, not_compared=not_compared, is_missing=self._chain.needs_table and not has_table
         )

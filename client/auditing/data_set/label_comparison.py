@@ -22,6 +22,7 @@ from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLa
 from facechain.media.dataset.table import CLUSTER, TABLE_BYTES_MAX
 from facechain.media.files.image_finder import join_names
 from facechain.system.errors import FileRejected
+from facechain.system.files.text_tables import column_key
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -57,6 +58,8 @@ class LabelCheck:
     """The tables of which some or all rows could not be tied to an image, and columns with other kinds of values."""
     tables: tuple[str, ...] = ()
     """The tables in which labels were compared. `*.json` stands for the JSON files beside the images."""
+    undecodable: Mapping[str, str] = field(default_factory=dict)
+    """Why each label table that is in an unknown encoding cannot be read, by its path. The result is *cannot tell*."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -216,14 +219,22 @@ class LabelComparison:
             f"{table} points `datasets` to {path:.200}, which is not an image in this data set"
             for table, path in tables.leading_out[:CHANGES_NAMED]
         ]
+        respelled = set(map(column_key, self._checked))
         return LabelCheck(
             checked=tuple(name for name in self._columns if name in self._checked),
-            not_checked=tuple(name for name in self._columns if name not in self._checked),
+            not_checked=tuple(
+                name
+                for name in self._columns
+                if name not in self._checked and column_key(name) not in respelled
+            ),
             changed=self.changed,
             problems=(*problems, *leading_out, *self._other_class_names(), *_describe(self.changed)),
             is_missing=is_missing,
-            not_compared=tuple(sorted({*not_compared, *tables.unusable, *self._skipped})),
+            not_compared=tuple(
+                sorted({*not_compared, *tables.unusable, *tables.undecodable, *self._skipped})
+            ),
             tables=tuple(sorted(self._tables)),
+            undecodable={name: error.message for name, error in tables.undecodable.items()},
         )
 
     def _other_class_names(self) -> Iterator[str]:
@@ -273,11 +284,13 @@ class LabelComparison:
         if digest not in self._hashes:
             self._hashes[digest] = self._read_hashes(digest)
         hashes = self._hashes[digest]
-        if isinstance(hashes, LabelHashes) and (
-            removed := [name for name in hashes.columns if name not in table.columns]
-        ):
-            return f"{table.name} is missing {join_names(removed)}"
-        return hashes
+        if not isinstance(hashes, LabelHashes):
+            return hashes
+        removed = [name for name in hashes.columns if name not in table.columns]
+        if removed and not table.has_structures:
+            spelled = {column_key(name) for name in table.columns if name not in hashes.columns}
+            removed = [name for name in removed if column_key(name) not in spelled]
+        return f"{table.name} is missing {join_names(removed)}" if removed else hashes
 
     def _read_hashes(self, digest: str) -> LabelHashes | str:
         reason = f"{HASHES_FILE} is missing"

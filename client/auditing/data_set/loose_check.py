@@ -126,6 +126,8 @@ class LooseCheck:
         labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
         if labels.problems or card.problems or self._needs_list:
             self._codes.add(ExitCode.FAILED)
+        if labels.undecodable:
+            self._codes.add(ExitCode.UNVOUCHED)
         has_passed = self._codes == {ExitCode.OK}
         lacks_blocks = has_passed and cut_off is not None and cut_off.lacks_blocks
         return LooseAudit(

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 
 LIST_REMOVED: Final = f"{OWN_PROOF} is here, but its file list, {OWN_LIST}, is missing"
+UNDECODABLE: Final = "the labels could not be checked, because a table is in an unknown encoding"
 _RESULTS: Final = {
     ExitCode.OK: "verified",
     ExitCode.NOT_FOUND: "not-found",
@@ -213,7 +214,8 @@ class BatchAudit:
         if self.labels is not None and self.labels.is_missing and not self.is_subset:
             found.add(Result.NOT_FOUND)
         result = next((item.result for item in ImageProblem if item.result in found), self.batch.result)
-        return Result.CANNOT_TELL if result is Result.VERIFIED and self.lacks_blocks else result
+        is_open = self.lacks_blocks or _has_undecodable(self.labels)
+        return Result.CANNOT_TELL if result is Result.VERIFIED and is_open else result
 
     @property
     def exit_code(self) -> ExitCode:
@@ -235,6 +237,7 @@ class BatchAudit:
             or self.shards
             or self.attachments  # they may be images too
             or self._is_described_falsely
+            or _has_undecodable(self.labels)
             or self.batch.result is not Result.VERIFIED
         ):
             return False
@@ -296,6 +299,8 @@ class BatchAudit:
             faults.append("you have no trust anchor for this chain")
         if unchecked:
             faults.append(f"{counted(unchecked, 'image')} could not be checked")
+        if _has_undecodable(self.labels):
+            faults.append(UNDECODABLE)
         if not faults and self.lacks_blocks and self.result is Result.CANNOT_TELL:
             return f"a batch registered as {self.claimed_as}, but {MAY_BE_WITHDRAWN}"
         if faults or self.result is not Result.VERIFIED:
@@ -487,6 +492,8 @@ class LooseAudit:
             faults.append(LIST_REMOVED)
         if unchecked := self.failures.get("unproven"):
             faults.append(f"{counted(len(unchecked), 'image')} could not be checked")
+        if self.labels.undecodable:
+            faults.append(UNDECODABLE)
         if faults:
             return f"in {self.path}, {'; '.join(faults)} ({self.images:,} audited)"
         claims = self.registrations.claimed_as
@@ -572,6 +579,10 @@ class DataSetAudit:
         return content
 
 
+def _has_undecodable(labels: LabelCheck | None) -> bool:
+    return labels is not None and bool(labels.undecodable)
+
+
 def _files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
     """Return the JSON fields on labels, card and further files."""
     labels, card = found.labels, found.card
@@ -585,6 +596,7 @@ def _files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
             "tables": labels.tables,
             "problems": labels.problems,
             "missing": labels.is_missing,
+            "undecodable": dict(labels.undecodable),
         },
         "card": None if card is None else {"problems": card.problems, "changed_terms": card.changed_terms},
         "not_checked": found.not_checked,

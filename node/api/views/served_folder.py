@@ -18,6 +18,7 @@ from facechain.node.image_store.due.attachment_status import AttachingBatch
 from facechain.node.image_store.due.file_rule import NO_UPLOADS, FileRule
 from facechain.node.image_store.storage.stored_list import FolderOverview, StoredList
 from facechain.system.errors import FileRejected
+from facechain.system.files.text_decoding import decode_text
 
 README_BYTES: Final = 2**16
 
@@ -66,7 +67,7 @@ class ServedFolder:
         if self.objects.hides(file.digest) or stored.is_image(self.batch, file.digest):
             return None
         data = (stored.piece(self.batch, file.digest, 0) or b"")[:README_BYTES]
-        return data.decode(_encoding_of(data), errors="replace") or None
+        return decode_text(data, "replace") or None
 
 
 def served_folder(
@@ -104,14 +105,3 @@ def is_served(
 ) -> bool:
     """Apply `FileRule.is_served`."""
     return file_rule(snapshot, objects).is_served(batch, kind)
-
-
-def _encoding_of(text: bytes) -> str:
-    if text.startswith((b"\xff\xfe", b"\xfe\xff")):
-        return "utf-16"
-    try:
-        text.decode()
-    except UnicodeDecodeError as error:
-        if error.end < README_BYTES:  # otherwise, the last character was only cut
-            return "cp1252"
-    return "utf-8-sig"

@@ -43,6 +43,13 @@ def test_only_the_first_rules_read_deleted_photographs(tmp_path, pack, folder):
     assert f"{folder}/old.png" in open_dataset(path, resolution=16, rules=ReadingRules.FIRST).names
 
 
+@pytest.mark.parametrize("rules", ReadingRules)
+def test_older_rules_keep_their_file_column(tmp_path, rules):
+    table = b"image,image_path,identity\n000000.png,000001.png,Ann\n000001.png,000000.png,Bob\n"
+    faces = opened(tmp_path, TWO | {"labels.csv": table}, rules)
+    assert faces.identities[0] == ("Bob" if rules is LATEST_RULES else "Ann")
+
+
 def test_a_recycle_bin_is_not_opened_unless_it_is_named(tmp_path):
     files = TWO | {"@Recycle/half.zip": b"PK\x03\x04", "#snapshot/old.png": DELETED, "Recycle/a.png": DELETED}
     assert opened(tmp_path, files).names == (*TWO, "Recycle/a.png")

@@ -1,0 +1,133 @@
+"""`produce`, `audit` and `ImageDataset` read a table alike, and none passes over one that it cannot read."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.client import ImageDataset, NodeClient, UsageError
+from support.chain import SUBMITTER
+from support.cluster_charts import skip_charts
+from support.commands import joined, output, report
+from support.submitting import images
+
+pytestmark = pytest.mark.usefixtures("image_node")
+
+THEIRS = Path("theirs")
+NAMES = ("Dvořák.png", "b.png", "c.png")
+TABLE = "File Name;Hair Colour;score\nDvořák.png;žlutá;0,25\nb.png;red;NA\nc.png;red;1,5\n"
+PRODUCE = (
+    "produce",
+    "--images",
+    "theirs",
+    "--model",
+    "other",
+    "--out",
+    "batch",
+    "--no-submit",
+    "--clusters",
+    "1",
+    "--cluster-by",
+    "pixels",
+    "--publish-labels",
+)
+
+
+@pytest.fixture(autouse=True)
+def _three_images(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    skip_charts(monkeypatch)
+    for path, name in zip(sorted(images(THEIRS).iterdir()), NAMES, strict=True):
+        path.rename(THEIRS / name)
+
+
+def submit(folder, **options):
+    with NodeClient() as node:
+        node.submit(Path(folder), key=SUBMITTER, wait=1, **options)
+
+
+@pytest.fixture
+def _registered(image_node, capsys):
+    (THEIRS / "labels.csv").write_bytes(TABLE.encode())
+    assert run(list(PRODUCE)) == 0
+    submit("batch")
+    capsys.readouterr()
+
+
+@pytest.mark.usefixtures("_registered")
+def test_authors_table_passes_until_a_label_changes():
+    assert run(["audit", "theirs"]) == 0
+    for old, new in (("0,25", "0,75"), ("b.png;red", "b.png;grey")):
+        (THEIRS / "labels.csv").write_bytes(TABLE.replace(old, new).encode())
+        assert run(["audit", "theirs"]) == 2
+
+
+@pytest.mark.usefixtures("_registered")
+def test_undecodable_label_table_is_inconclusive_and_an_unrelated_one_passes(capsys):
+    (THEIRS / "notes.csv").write_bytes("file;by\ninvoice.pdf;Dvořák\n".encode("cp1250"))
+    assert run(["audit", "theirs"]) == 0
+    capsys.readouterr()
+    (THEIRS / "labels.csv").write_bytes(TABLE.encode("cp1250"))
+    assert run(["audit", "theirs"]) == 8
+    text = report(capsys)
+    assert "labels.csv line 2 cannot be read as UTF-8" in text
+    assert "save the table as UTF-8" in text
+    assert run(["audit", shutil.make_archive("packed", "zip", THEIRS)]) == 8
+    (THEIRS / "labels.csv").unlink()
+    (THEIRS / "b.json").write_bytes(json.dumps({"hair colour": "žlutá"}, ensure_ascii=False).encode("cp1250"))
+    assert run(["audit", "theirs"]) == 8
+
+
+@pytest.mark.usefixtures("_registered")
+def test_undecodable_table_in_or_around_a_batch_folder_is_inconclusive():
+    shutil.copytree("batch", "set/batch")
+    table = Path("set/labels.csv")
+    table.write_bytes("file,hair colour\nbatch/images/00000000.png,žlutá\n".encode("cp1250"))
+    assert run(["audit", "set"]) == 8
+    table.unlink()
+    assert run(["audit", "set"]) == 0
+    own = Path("set/batch/metadata.jsonl")
+    own.write_bytes(own.read_bytes().replace(b"red", b"r\xe9d"))
+    assert run(["audit", "set/batch"]) == 8
+
+
+@pytest.mark.parametrize(
+    "name, content, cause",
+    [
+        ("labels.csv", TABLE.encode("cp1250"), "line 2 cannot be read as UTF-8"),
+        ("labels.csv", f"file,{','.join(map(str, range(300)))}\nb.png,1".encode(), "the limit is 256"),
+        ("labels.csv", b"picture,hair\nb.png,red\n", "no `file_name` column"),
+        ("labels.csv", b"file,hair\nother.png,red\n", "does not match any image"),
+        ("labels.xlsx", b"PK", "is not read as a label table"),
+    ],
+    ids=["code page", "wide", "no file column", "other images", "workbook"],
+)
+def test_publishing_labels_is_refused_for_an_unusable_table(capsys, name, content, cause):
+    (THEIRS / name).write_bytes(content)
+    assert run(list(PRODUCE)) == 3
+    assert cause in joined(capsys.readouterr().err).rpartition("the labels cannot be published")[2]
+    assert not Path("batch").exists()
+
+
+def test_other_tables_beside_a_usable_one_do_not_stop_publishing():
+    (THEIRS / "metadata.csv").write_bytes(TABLE.encode())
+    (THEIRS / "labels.txt").write_text("cat\ndog\n")
+    (THEIRS / "log.csv").write_text("step,loss\n1,2\n")
+    assert run(list(PRODUCE)) == 0
+
+
+def test_published_folders_table_has_numbers_and_may_have_any_encoding_in_an_audit(capsys):
+    for folder, encoding in (("unicode", "utf-16"), ("czech", "cp1250")):
+        (shutil.copytree(THEIRS, Path(folder)) / "labels.csv").write_bytes(TABLE.encode(encoding))
+        receipt = output(
+            capsys, "submit", "--batch", folder, "--publish-folder", "--key", "sam", "--wait", "1"
+        )
+        output(capsys, "fetch", receipt["link"], "--out", f"got/{folder}")
+        assert run(["audit", f"got/{folder}"]) == 0
+        capsys.readouterr()
+    assert run(["audit", "got"]) == 0
+    assert ImageDataset("got/unicode").labels[0] == {"hair_colour": "žlutá", "score": 0.25}
+    with pytest.raises(UsageError, match="line 2 cannot be read as UTF-8"):
+        ImageDataset("got/czech")
