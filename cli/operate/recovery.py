@@ -130,6 +130,7 @@ def give_up(layout: DataDir, confirm: Confirm | None = None) -> Loss:
         )
         if confirm is not None:
             if not loss:  # a forced rollback leaves nothing to give up on a node without votes
+                keep_uploads(layout)
                 return replace(loss, notes=_forget_audits(layout, chain)) if loss.is_refused else loss
             _check_backups(layout, loss.block, reader)
             confirm(loss)

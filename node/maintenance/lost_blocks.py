@@ -76,6 +76,7 @@ def empty_chain(genesis: Genesis) -> Iterator[Reader]:
 
 def stop_waiting(layout: DataDir) -> None:
     """Let a stopped node go on without the final blocks that its store lacks. Its votes still bind their keys."""
+    keep_uploads(layout)
     with reading_store(layout.store) as reader:
         record = record_of(layout, reader)
         if record.lost_in(reader) is not None:

@@ -310,6 +310,19 @@ def test_a_server_without_a_backup_can_give_its_blocks_up_and_vote_again(lab, ca
     assert findings(lab) == {}
 
 
+@pytest.mark.parametrize(
+    "command, keeps",
+    [
+        ("db restore --abandon-final-blocks", True),
+        ("db rollback --to 0 --force", True),
+        (f"db rollback --to {FINAL}", False),
+    ],
+)
+def test_uploads_are_kept_after_final_blocks_may_have_been_dropped(lab, command, keeps):
+    assert run(command.split()) == 0
+    assert lab.layout.last_restore_file.exists() is keeps
+
+
 def test_no_backup_is_made_beside_one_that_has_some_of_the_lost_blocks(lab, capsys):
     Path("backup").rename("latest")
     lab.data.write_bytes(b"")
