@@ -43,11 +43,12 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
     Each administrator runs this command with the same version and height. Once a quorum has done so, the new
     upgrade replaces any previously scheduled one. If VERSION is already in force, the command does nothing and succeeds.
     """
-    from facechain.client.administering.role_checks import check_version
+    from facechain.client.administering.role_checks import check_scheduled_upgrade, check_version
     from facechain.client.base.admin_approval_counts import approvals_of_current_version
 
     if approvals := signing.ask(lambda client: approvals_of_current_version(client, version)):
         say(f"note: nothing to do, because version {version} is already in force")
+        warn_of(signing.ask(check_scheduled_upgrade))
         report_decision(approvals, as_json=signing.as_json)
         return
     warn_of(check_version(version, height))

@@ -5,11 +5,12 @@ The functions return warnings with their advice, and raise RefusedError where th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.errors import RefusedError
 from facechain.client.base.responses import Proposals
 from facechain.client.submitting.key_rotation_lookup import successors
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.reinstatement import hash_targets, split_targets
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import Proposal
     from facechain.consensus.payloads import RoleProposal
+
+_CANCEL_UPGRADE: Final = Command("facechain network upgrade cancel --key ADMIN --wait 1")
 
 
 class _Change(NamedTuple):
@@ -219,20 +222,32 @@ async def _changes_and_board(
 
 
 async def lost_majority(client: NodeApi, payload: RoleProposal) -> Concern | None:
-    """Describe the danger if a proposed grant or quorum leaves the quorum at half of the administrators or fewer."""
+    """Describe the danger if a proposed grant or quorum leaves the quorum at half of the administrators or fewer.
+
+    Other open grants count as approved, because approving them asks no question.
+    """
     if payload.action not in {RoleAction.GRANT, RoleAction.QUORUM}:
         return None
     changes, board = await _changes_and_board(client, [payload], ())
     if board is None or payload.subject in board.keys:
         return None
     quorum, count = payload.quorum or board.quorum, len(board.after(changes[0]).keys)
-    if 2 * quorum > count:
-        return None
-    if payload.quorum is not None:
+    if payload.quorum is not None and 2 * quorum <= count:
         text = f"a quorum of {quorum} of {count} is not a majority, so the chain will reject it"
         return Concern(text, Step("propose a majority with ", quorum_command(count // 2 + 1)))
-    found = minority_concern(quorum, count, (await client.upgrades()).block_version)
-    return Concern(f"once this change is in force, a quorum of {found.text}", found.advice)
+    proposals = await client.proposals()
+    others = {
+        item.subject
+        for item in (*proposals.entries, *proposals.pending)
+        if item.is_open
+        and not item.is_disputed
+        and (item.action, item.role) == (RoleAction.GRANT.label, Role.ADMIN.label)
+    } - {*board.keys, payload.subject}
+    if 2 * quorum > count + len(others):
+        return None
+    found = minority_concern(quorum, count + len(others), (await client.upgrades()).block_version)
+    what = f"this change and {counted(len(others), 'open grant')} are" if others else "this change is"
+    return Concern(f"once {what} in force, a quorum of {found.text}", found.advice)
 
 
 async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal]) -> list[Concern]:
@@ -284,7 +299,6 @@ def check_version(version: int, height: int) -> list[Concern]:
         f"scheduled, every node running this release will stop before block {height}. If all miners stop, "
         "the upgrade can no longer be cancelled"
     )
-    cancel = Command("facechain network upgrade cancel --key ADMIN --wait 1")
     return [
         Concern(
             text,
@@ -293,11 +307,19 @@ def check_version(version: int, height: int) -> list[Concern]:
                 Step(
                     "otherwise, make sure that no other administrator proposes the upgrade. If it is already "
                     "scheduled, have a quorum run ",
-                    cancel,
+                    _CANCEL_UPGRADE,
                 ),
             ),
         )
     ]
+
+
+async def check_scheduled_upgrade(client: NodeApi) -> list[Concern]:
+    """Return a warning if an upgrade is scheduled, which proposing the current version does not cancel."""
+    if (scheduled := (await client.upgrades()).scheduled) is None:
+        return []
+    text = f"the upgrade to version {scheduled[0]} at block {scheduled[1]} is still scheduled"
+    return [Concern(text, Step("to cancel it, have a quorum run ", _CANCEL_UPGRADE))]
 
 
 def _later_decision(proposals: Iterable[Proposal], asked: Proposal) -> Proposal | None:

@@ -177,6 +177,21 @@ def test_proposal_that_leaves_no_majority_needs_a_yes(start, administrators, quo
     assert len(network.get("proposals")["proposals"]) == (0 if code else 1)
 
 
+@pytest.mark.parametrize(
+    "administrators, change, code",
+    [
+        ((ALICE, BOB), "propose admin carol --grant", 5),
+        ((ALICE, BOB), "propose admin new --grant", 0),
+        ((ALICE, BOB, CAROL), "quorum 2", 5),
+    ],
+)
+def test_open_grants_count_towards_a_lost_majority(start, administrators, change, code):
+    network = start(administrators=administrators, quorum=len(administrators))
+    network.json("role propose admin new --grant --key alice --wait 1")
+    found, text = network.run(f"role {change} --key bob --wait 1")
+    assert (found, "1 open grant are in force, a quorum of 2 of 4" in text) == (code, bool(code))
+
+
 def test_commands_in_the_refusal_end_with_a_majority(start):
     network = start(administrators=(ALICE,), quorum=1)
     grant, _, add, raise_quorum = commands(network.run("role propose admin bob --grant --key alice")[1])
@@ -189,6 +204,16 @@ def test_proposing_the_version_in_force_signs_nothing(start):
     network = start()
     assert network.json("network upgrade propose --version 3 --height 1 --key alice")["in_force"]
     assert network.get(f"accounts/{ALICE.public.hex()}")["next_sequence"] == 0
+
+
+def test_proposing_the_version_in_force_shows_how_to_cancel_a_scheduled_upgrade(start):
+    network = start(administrators=(ALICE,), quorum=1)
+    network.json("network upgrade propose --version 4 --height 50 --key alice --wait 1")
+    current = "network upgrade propose --version 3 --height 50 --key alice"
+    text = network.run(current)[1]
+    assert "version 4 at block 50 is still scheduled" in text
+    network.json(commands(text)[0].replace("ADMIN", "alice"))
+    assert "scheduled" not in network.run(current)[1]
 
 
 def test_guide_for_an_organisation_that_leaves(start, tmp_path):
