@@ -211,6 +211,7 @@ def producer_setup(
         options=batch.options(source, origin.choice),
         seeds=SeedStore(folder=data_dir.seeds),
         draws_seeds=batch.seed is None,
+        discloses_unfiltered=Disclosure.UNFILTERED in batch.disclose,
         reference=reference.for_source(source, batch.clustering.detector),
         store=store,
         device=origin.choice.device,

@@ -63,7 +63,9 @@ class ProducerSetup(ProducerSettings):
                 f"using --first {description.options.first}, which is where the next person's images begin"
             )
         stopped = stopped_description(out)
-        description = description.with_filter_rules_of(stopped)
+        description = description.with_filter_rules_of(
+            stopped, discloses_unfiltered=self.discloses_unfiltered
+        )
         return description.with_fitted_micro_batch(stopped) if self.fits_micro_batch else description
 
     @contextmanager

@@ -49,6 +49,12 @@ class CropsRefusedError(MarkError):
     exit_code = ExitCode.REFUSED
 
 
+class UnfilteredRefusedError(MarkError):
+    """Generated faces that may be copies of their generator's training faces would be marked as AI-generated."""
+
+    exit_code = ExitCode.REFUSED
+
+
 class TargetExistsError(MarkError):
     """An output file or folder is already in use, and will not be overwritten."""
 

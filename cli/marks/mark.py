@@ -22,7 +22,7 @@ from facechain.cli.common.watermark_options import OWN, WatermarkCommand, waterm
 from facechain.cli.errors import changed_command
 from facechain.cli.help_pages import USUAL
 from facechain.consensus.base.steps import Plan, Step
-from facechain.media.errors import CropsRefusedError
+from facechain.media.errors import CropsRefusedError, UnfilteredRefusedError
 from facechain.media.watermark.strength import WatermarkStrength
 
 if TYPE_CHECKING:
@@ -201,6 +201,10 @@ def mark(
         except CropsRefusedError as error:
             override = Step("if the faces are synthetic, ", changed_command({"--disclose": "crops"}))
             error.advice = Plan("leave out the images of real people", override)
+            raise
+        except UnfilteredRefusedError as error:
+            override = Step("if you accept that risk, ", changed_command({"--disclose": "unfiltered"}))
+            error.advice = Plan("make the faces with `produce --mark`, which filters them", override)
             raise
     _print(report, as_json=as_json)
 

@@ -40,7 +40,6 @@ from facechain.media.built_in_generators import is_provable
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList, ListedFile, shard_holding
 from facechain.media.dataset.folder_listing import counted_images
-from facechain.media.dataset.generator_verdict import FEW_FACES_WARNING, GeneratorVerdict
 from facechain.media.dataset.image_groups import (
     GROUPS_ASKED_ABOUT_MAX,
     ImageGroup,
@@ -50,6 +49,7 @@ from facechain.media.dataset.image_groups import (
 )
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.disclosure import Disclosure
+from facechain.media.files.generator_verdict import FEW_FACES_WARNING, GeneratorVerdict
 from facechain.media.files.listed_paths import paths_matching
 from facechain.media.option_advice import SAY_YES
 from facechain.system.errors import FileRejected

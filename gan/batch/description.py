@@ -89,12 +89,16 @@ class BatchDescription:
     def with_seed(self, seed: bytes) -> Self:
         return replace(self, options=replace(self.options, seed=seed))
 
-    def with_filter_rules_of(self, stopped: BatchDescription | None) -> Self:
-        """Read and compare the reference faces as a `stopped` run did, so that it can continue with the same filter."""
+    def with_filter_rules_of(self, stopped: BatchDescription | None, *, discloses_unfiltered: bool) -> Self:
+        """Read and compare the reference faces as a `stopped` run did, so that it can continue with the same filter.
+
+        A run without a filter continues without the default one only if the gate would accept its batch.
+        """
         if stopped is None or self.reference is None:
             return self
         if (began := stopped.reference) is None:
-            return replace(self, reference=None) if self.reference.is_default else self
+            is_accepted = discloses_unfiltered or not self.options.public
+            return replace(self, reference=None) if self.reference.is_default and is_accepted else self
         return replace(self, reference=replace(self.reference, rules=began.rules, version=began.version))
 
     def with_clusters(self, clusters: int | None) -> Self:

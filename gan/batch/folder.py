@@ -25,9 +25,9 @@ from facechain.gan.faces.image_workers import pieces
 from facechain.gan.json_files import canonical_json
 from facechain.gan.provenance_records import StageRecord, extend
 from facechain.media.dataset.batch_file import FORMAT
-from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
+from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import pixel_hash

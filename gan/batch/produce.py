@@ -45,9 +45,9 @@ from facechain.gan.provenance_records import (
     terms_of,
     training_record,
 )
-from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import CLUSTERING_FOLDER, IMAGES, MEDOIDS_FILE
 from facechain.media.errors import MarkError
+from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code

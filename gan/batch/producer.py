@@ -40,10 +40,10 @@ from facechain.gan.filtering.recognizer_filter import no_face_warning
 from facechain.gan.filtering.release_filter import TooFewFacesError
 from facechain.gan.recognition.real_people import Progress as OpenProgress
 from facechain.media.dataset.folder_damage import is_damaged
-from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.published_model import RISKS
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.system.files.synced import sync_tree
 from facechain.system.workers.worker_calls import WorkerCalls
 
@@ -167,7 +167,10 @@ class BatchProducer:
         with open_run(out) as run:
             stopped = stopped_description(out)
             clusters = None if stopped is None else stopped.options.clustering.clusters
-            producer = self._with_rules(self.description.with_filter_rules_of(stopped).reference)
+            continued = self.description.with_filter_rules_of(
+                stopped, discloses_unfiltered=self.settings.discloses_unfiltered
+            )
+            producer = self._with_rules(continued.reference)
             yield producer._with_clusters(clusters)._complete_or_repair(run, on_progress)  # noqa: SLF001 - an instance of this class
 
     def _complete_or_repair(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:

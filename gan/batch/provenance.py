@@ -43,9 +43,9 @@ from facechain.gan.provenance_records import (
 from facechain.media.built_in_generators import (
     built_in_generator,
 )
-from facechain.media.dataset.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.dataset.published_model import NOT_FOR_PRIVATE
 from facechain.media.dataset.title import checked_title
+from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.marks.generator_model import VERSION_DETAIL, Model
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions
 

@@ -25,6 +25,8 @@ class ProducerSettings:
     """Whether each batch that has a seed gets a random one, in place of the description's."""
     notes_seed_use: bool = True
     """Whether to note each batch's people in the seed store, which takes a small file for each seed."""
+    discloses_unfiltered: bool = False
+    """Whether a public batch that was begun without a release filter may be finished without the default one."""
     store: ImageStore | None = None
     """Where to keep a copy of each image."""
     watermarks: Watermarks | None = None

@@ -23,7 +23,7 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.faces.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
 from facechain.gan.faces.generation import AnyGenerator, Renderer, default_micro_batch, draws_portraits
-from facechain.gan.faces.lineage import trained_sets, verdict_on
+from facechain.gan.faces.lineage import is_private, trained_sets, verdict_on
 from facechain.gan.faces.load_generator import (
     find_built_in,
     records_naming,
@@ -45,8 +45,8 @@ from facechain.gan.provenance_records import StageRecord, terms_of, training_rec
 from facechain.gan.recognition.face_reader import sample_images
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
-from facechain.media.dataset.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.media.marks.generator_model import Model
 from facechain.system.errors import ExplainedError
 
@@ -170,6 +170,7 @@ class BatchSource:
         Return None if there is none. `options` are those of `reference_faces`.
         """
         own_run, found = self._training_run(), {}
+        private_run = own_run if self.generator is not None and is_private(self.generator) else None
         for each in self._trained_sets():
             if each.path is not None and each.path not in found and _has_images(Path(each.path)):
                 reference = self.reference_faces(Path(each.path), **options)
@@ -177,6 +178,7 @@ class BatchSource:
                     reference = replace(
                         reference,
                         is_inherited=True,
+                        private_run=private_run,
                         is_fine_tuned=False,
                         training_run=Path(each.run) if each.run else None,
                         training_digest=reference.training_digest if reference.crop else each.digest,

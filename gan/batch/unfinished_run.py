@@ -21,7 +21,9 @@ from typing import IO, Any, Final
 from facechain.gan.errors import BatchFolderError
 from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document
-from facechain.media.dataset.layout import MANIFEST_FILE
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
+from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import sync_folder, write_file
@@ -66,9 +68,13 @@ def stopped_description(out: Path) -> BatchDescription | None:
 
 
 def stopped_generator(out: Path) -> str | None:
-    """Return in hex the SHA-256 of the generator with which a stopped run of the batch `out` began."""
-    stopped = stopped_description(out)
-    return None if stopped is None else stopped.generator_sha256
+    """Return in hex the SHA-256 of the generator of the batch `out`, if its run was stopped or its folder is damaged."""
+    if (stopped := stopped_description(out)) is not None:
+        return stopped.generator_sha256
+    with suppress(*UNREADABLE):
+        if is_damaged(out):
+            return next(iter(read_batch_file(out / BATCH_FILE).details("checkpoint_sha256")), None)
+    return None
 
 
 @contextmanager
@@ -171,7 +177,7 @@ class UnfinishedRun:
         if not takes_seed and commitment != asked.to_json()["seed_commitment"]:
             differences.append("--seed")
         if differences:
-            raise self._other_batch(stopped, differences)
+            raise self._other_batch(stopped, asked, differences)
         if takes_seed and kept is None:
             raise BatchFolderError(
                 f"{self.folder} contains a stopped run of a private batch, but its seed is not in "
@@ -180,7 +186,9 @@ class UnfinishedRun:
             )
         return kept if takes_seed else seed
 
-    def _other_batch(self, stopped: BatchDescription, differences: list[str]) -> BatchFolderError:
+    def _other_batch(
+        self, stopped: BatchDescription, asked: BatchDescription, differences: list[str]
+    ) -> BatchFolderError:
         found = f"{stopped.summary()}. This command differs in {' and '.join(differences)}"
         if self.out.exists():
             return BatchFolderError(
@@ -189,9 +197,17 @@ class UnfinishedRun:
             )
         building = building_path(self.out)
         leftovers = f"that folder and {building}" if building.exists() else "that folder"
+        how = "repeat the original command to continue it"
+        if (
+            stopped.options.public
+            and stopped.reference is None
+            and asked.reference
+            and asked.reference.is_default
+        ):
+            how = "add --disclose unfiltered to continue it without a release filter"
         return BatchFolderError(
             f"{self.folder} contains a stopped run of {found}",
-            advice=f"repeat the original command to continue it, choose another --out, or delete {leftovers}",
+            advice=f"{how}, choose another --out, or delete {leftovers}",
         )
 
     @contextmanager

@@ -12,9 +12,9 @@ from facechain.gan.data.list_files import File
 from facechain.gan.json_files import DOCUMENT_BYTES_MAX
 from facechain.gan.provenance_records import StageRecord, recorded_terms
 from facechain.media.dataset.batch_file import parse_batch_file
-from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
+from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.system.errors import ExplainedError
 
 
@@ -35,7 +35,7 @@ def verdict_in(file: File) -> GeneratorVerdict:
     """Return the verdict in a file that `produce` or `generate` wrote. Any other file has nothing against its images."""
     if PurePosixPath(file.path).name in {BATCH_FILE, STAGE_FILE}:
         with suppress(ExplainedError, KeyError, TypeError, ValueError, RecursionError):
-            return GeneratorVerdict.of_record(parse_batch_file(file.read(DOCUMENT_BYTES_MAX), file.path))
+            return GeneratorVerdict.of_record(file.read(DOCUMENT_BYTES_MAX))
     return GeneratorVerdict()
 
 

@@ -24,7 +24,6 @@ from facechain.gan.data.label_tables import LabelTables
 from facechain.gan.data.list_files import File, list_files, one_file
 from facechain.gan.data.person_folders import people_by_folder
 from facechain.gan.errors import DatasetError
-from facechain.media.dataset.generator_verdict import GeneratorVerdict
 from facechain.media.dataset.layout import (
     BATCH_FILE,
     IMAGES,
@@ -34,6 +33,7 @@ from facechain.media.dataset.layout import (
     is_produced_folder,
 )
 from facechain.media.dataset.table import CLUSTER
+from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.pixels.open_image import to_rgb
 
 from .folder_guards import check_origin, check_stated_origin, is_crop, origin_in

@@ -15,7 +15,7 @@ from facechain.gan.data.reading_rules import recorded_rules
 from facechain.gan.json_files import read_document
 from facechain.gan.provenance_records import training_record
 from facechain.media.built_in_generators import built_in_generator
-from facechain.media.dataset.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, has_unknown_start
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, has_unknown_start
 from facechain.system.errors import ExplainedError
 
 from .generation import AnyGenerator

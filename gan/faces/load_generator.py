@@ -31,7 +31,8 @@ from facechain.media.built_in_generators import (
     PORTRAITS,
 )
 from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.dataset.local_names import FILE_FORMAT, NEUTRAL_MODEL_NAME
+from facechain.media.dataset.local_names import NEUTRAL_MODEL_NAME
+from facechain.media.files.generator_verdict import FILE_FORMAT
 from facechain.system.errors import ExplainedError
 
 from .onnx_generator import (

@@ -13,8 +13,8 @@ from typing import Final
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.data_record import OPERATOR_FOLDER
 from facechain.gan.provenance_records import StageRecord, read_stages, training_record
-from facechain.media.dataset.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
 from facechain.system.files.synced import make_folders
 
 from .generation import AnyGenerator

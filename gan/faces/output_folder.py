@@ -25,10 +25,10 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import FORMAT as STAGES_FORMAT
 from facechain.gan.provenance_records import StageRecord
-from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
+from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.pixels.limits import ImageRejected
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_encoding import possible_files

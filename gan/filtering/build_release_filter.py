@@ -22,7 +22,7 @@ from facechain.gan.data.framing_check import sample_by_hash, sample_of
 from facechain.gan.data.identities import PeopleRule, PeopleSource
 from facechain.gan.data.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.data.thumbnails import THUMBNAIL_SIDE
-from facechain.gan.data.training_files import Coverage, coverage_of, holds_all_of
+from facechain.gan.data.training_files import Coverage, count_trained_on, coverage_of, holds_all_of
 from facechain.gan.errors import FilterError
 from facechain.gan.faces.training_framing import portrait_views
 from facechain.gan.recognition.face_reader import FaceReader, sample_images
@@ -121,6 +121,8 @@ class ReferenceFaces:
     """The data sets that the generator learned without privacy. The filter notes which of them it holds."""
     is_default: bool = field(default=False, compare=False)
     """Whether the faces were found through the generator's run, and not named by the user."""
+    private_run: Path | None = field(default=None, compare=False)
+    """The folder of a run with differential privacy, whose training images must not be among the faces."""
 
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
@@ -224,6 +226,12 @@ class ReferenceFaces:
     def _note_reference(
         self, release_filter: ReferenceFilter | RecognizerFilter, faces: FaceSet, views: list[FaceSet]
     ) -> None:
+        if self.private_run is not None and count_trained_on(faces, self.private_run):
+            raise FilterError(
+                f"the data of an earlier run, {self.path}, now includes images of this private run. Filtering against "
+                "them would leave gaps in the batch that point to real faces",
+                advice="move the private images out of it, or pass a --reference that has only the earlier run's images",
+            )
         release_filter.samples = [sample_of(view.images) for view in views]
         if self.version >= INNER_FACE_VERSION:
             release_filter.hashed_samples = [sample_by_hash(view.images) for view in views]
@@ -253,7 +261,7 @@ class ReferenceFaces:
 
     def to_json(self) -> dict[str, Any]:
         saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
-        for name in ("training_run", "is_fine_tuned", "trained_sets", "is_default"):
+        for name in ("training_run", "is_fine_tuned", "trained_sets", "is_default", "private_run"):
             del saved[name]  # no decision of a worker or a stopped run depends on them
         del saved["also"], saved["is_inherited"]
         if self.also or self.is_inherited:

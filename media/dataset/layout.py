@@ -16,17 +16,16 @@ from typing import Final
 from facechain.media.files.listed_paths import listed_folders
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_names import BATCH_FILE as BATCH_FILE  # noqa: PLC0414 - part of the layout
+from facechain.system.files.file_names import IMAGES as IMAGES  # noqa: PLC0414 - part of the layout
+from facechain.system.files.file_names import STAGE_FILE as STAGE_FILE  # noqa: PLC0414 - part of the layout
 from facechain.system.files.file_names import is_system_file
 from facechain.system.files.file_sources import Source, read_path
 
 from .batch_file import FILE_BYTES_MAX, starts_as_json
 
-IMAGES: Final = "images"
 MANIFEST_FILE: Final = "manifest.json"
 RECORDS_FILE: Final = "records.bin"
 PERCEPTUAL_FILE: Final = "perceptual.bin"
-STAGE_FILE: Final = "stage.json"
-"""The provenance that `generate` and the training commands write. A batch folder has it in `BATCH_FILE`."""
 TERMS_FILE: Final = "LICENSE-IMAGES.md"
 """The terms and the credit that `generate` writes. A batch folder has them in its card."""
 ROUNDS_FILE: Final = "rounds.json"

@@ -12,14 +12,13 @@ from typing import Final
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.files.generator_verdict import FILE_FORMAT
 from facechain.media.marks.generator_model import AnyStage
 
 NAME_KIND: Final = "name_kind"
 """The key under which a run stores the `NameKind` of its data's name."""
 NEUTRAL_NAME: Final = "unnamed data set"
 NEUTRAL_MODEL_NAME: Final = "unnamed model"
-FILE_FORMAT: Final = "format"
-"""The key of a detail that only the records which are built from a generator's file have."""
 _OF_A_RUN: Final = frozenset({"heldout_share", "resizer"})
 """Details by which the record that `facechain train` wrote about its data differs from a handwritten one."""
 

@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from facechain.media.errors import CertificateError, CropsRefusedError, MarkError
+    from facechain.media.errors import CertificateError, CropsRefusedError, MarkError, UnfilteredRefusedError
 
     from .generator_model import Model
     from .manifest_builder import Origin
@@ -24,6 +24,7 @@ __all__ = (
     "Model",
     "Origin",
     "SourceType",
+    "UnfilteredRefusedError",
     "mark_files",
     "open_marker",
 )
@@ -32,6 +33,7 @@ _MODULES: Final = {
     "CertificateError": ".errors",
     "CropsRefusedError": ".errors",
     "MarkError": ".errors",
+    "UnfilteredRefusedError": ".errors",
     "MarkOptions": "marker",
     "Model": "generator_model",
     "Origin": "manifest_builder",

@@ -11,13 +11,14 @@ import secrets
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.disclosure import Disclosure, read_disclosures
-from facechain.media.errors import CropsRefusedError
+from facechain.media.errors import CropsRefusedError, UnfilteredRefusedError
 from facechain.media.files.file_origin import (
     ANONYMIZATION_FILE,
     ORIGIN_RECORD,
@@ -27,6 +28,7 @@ from facechain.media.files.file_origin import (
     origin_of_each,
     real_faces_reason,
 )
+from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
 from facechain.media.watermark.registration_code import (
@@ -100,10 +102,12 @@ def mark_files(
         watermark: also embed a watermark, of the kind that the marker was opened with.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive in which files were skipped.
-        disclose: pass `["crops"]` to mark images that came from `facechain crop`.
+        disclose: pass `["crops"]` to mark images that came from `facechain crop`, and `["unfiltered"]` to mark faces
+            of your own generator that were not reliably compared with its training data.
 
     Raises:
-        CropsRefusedError: there are such images, and they were not disclosed. Nothing was written.
+        CropsRefusedError: there are crops, and they were not disclosed. Nothing was written.
+        UnfilteredRefusedError: there are unfiltered faces, and they were not disclosed. Nothing was written.
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
@@ -111,8 +115,11 @@ def mark_files(
         paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=on_left_out
     ) as images:
         origins = origin_of_each(images)
-        if Disclosure.CROPS not in read_disclosures(disclose):
+        disclosed = read_disclosures(disclose)
+        if Disclosure.CROPS not in disclosed:
             _refuse_crops(images, origins)
+        if Disclosure.UNFILTERED not in disclosed:
+            _refuse_unfiltered(images)
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
         for number, (image, origin) in enumerate(zip(images, origins, strict=True), 1):
@@ -138,6 +145,21 @@ def _refuse_crops(images: Sequence[FoundImage], origins: Sequence[FileOrigin]) -
             f"nothing was marked, because {real_faces_reason(names)}",
             advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
         )
+
+
+def _refuse_unfiltered(images: Sequence[FoundImage]) -> None:
+    """Refuse what the gate would refuse to publish, because the copies do not have their source's records."""
+    for (given, source), group in groupby(images, lambda image: (image.given, image.source)):
+        names = [image.inside for image in group]
+        verdicts = [GeneratorVerdict.of_folder(place) for place in {(given / name).parent for name in names}]
+        if source is not None:
+            verdicts.append(GeneratorVerdict.of_images(source, names))
+        if any(verdict.unfiltered_data or verdict.is_unreliable for verdict in verdicts):
+            raise UnfilteredRefusedError(
+                f"nothing was marked, because the faces of {given} were not reliably compared with the real faces that "
+                "their generator learned, so they may be copies",
+                advice="make them with `facechain produce`, which filters them, or pass disclose=['unfiltered']",
+            )
 
 
 class _MarkedFolder(ResultFolder):

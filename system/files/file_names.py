@@ -17,6 +17,9 @@ if TYPE_CHECKING:
     from zipfile import ZipInfo
 
 BATCH_FILE: Final = "batch.json"
+IMAGES: Final = "images"
+STAGE_FILE: Final = "stage.json"
+"""The provenance that `generate` and the training commands write. A batch folder has it in `BATCH_FILE`."""
 NUMBERING_FILE: Final = "facechain-watermarks.json"
 """The name of the JSON file in which `facechain mark` records which number it hid in each image's watermark."""
 ORIGIN_FILE: Final = "facechain-origin.json"

@@ -13,6 +13,7 @@ from facechain.client.base.errors import CheckFailedError, ClientError, Unreacha
 from facechain.client.base.failures import Failure, failure_of
 from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.client.batch.batch_reader import read_produced_file
+from facechain.client.batch.open_folder_or_archive import open_source
 from facechain.client.batch.private_content import PrivateContent, search_files
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.outbox.store import Outbox
@@ -21,8 +22,8 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX
 from facechain.media.dataset.file_list import FileList
-from facechain.media.dataset.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:
@@ -53,6 +54,8 @@ class Candidate:
     """Whether the pixels were made just now, so that no earlier batch can have them."""
     reads_archive: bool = True
     """Without it, confirmed batches that have left the outbox are known only through the node."""
+    names: Sequence[str] = ()
+    """The paths of the images inside the draft's folder or archive."""
     places: Sequence[Path] = ()
     """The folders that the images are in."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
@@ -71,6 +74,7 @@ class Candidate:
             content=folder.content,
             describe=lambda at: folder.describe(folder.names[at]),
             has_new_images=request.has_new_images,
+            names=folder.names,
             places=[
                 Path(folder.describe(name)).parent
                 for name in {name.rpartition("/")[0]: name for name in folder.names}.values()
@@ -111,13 +115,23 @@ class Candidate:
 
     @cached_property
     def verdict(self) -> GeneratorVerdict:
-        """What the batch's own records say about its generator, or else those of the folders that its images are in."""
+        """What the batch's own records, and those of the folders that its images are in, say about their generators."""
+        found = [self._own_verdict(), *map(GeneratorVerdict.of_folder, self.places)]
+        if self.names and (folder := self.draft.folder):
+            with (
+                suppress(ExplainedError, ClientError, OSError),
+                open_source(folder, keep_broken=True) as source,
+            ):
+                found.append(GeneratorVerdict.of_images(source, self.names))
+        return GeneratorVerdict.of_all(found)
+
+    def _own_verdict(self) -> GeneratorVerdict:
         draft, saved = self.draft, None
         is_made_here = any(
             {"candidates", "checkpoint_sha256"} & dict(stage.details).keys() for stage in draft.stages
         )
         if not is_made_here:
-            return GeneratorVerdict.of_all(list(map(GeneratorVerdict.of_folder, self.places)))
+            return GeneratorVerdict()
         for name in (BATCH_FILE, STAGE_FILE):
             with suppress(ExplainedError, ClientError, OSError, ValueError):
                 content = draft.folder and parse_json(read_produced_file(draft.folder, name, FILE_BYTES_MAX))

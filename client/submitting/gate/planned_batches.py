@@ -17,7 +17,7 @@ from .training_faces import unfiltered_refusal
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.outbox.store import Outbox
-    from facechain.media.dataset.generator_verdict import GeneratorVerdict
+    from facechain.media.files.generator_verdict import GeneratorVerdict
 
 
 async def check_planned(

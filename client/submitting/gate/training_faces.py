@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON, public_data_name
+from facechain.consensus.audit.privacy_claims import (
+    REFERENCE,
+    UNRELIABLE_COMPARISON,
+    FilterReference,
+    public_data_name,
+)
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.files.generator_verdict import UNKNOWN_DATA
 
 from .refusal import Refusal
 
 if TYPE_CHECKING:
-    from facechain.media.dataset.generator_verdict import GeneratorVerdict
+    from facechain.client.submitting.outbox.store import Draft
+    from facechain.media.files.generator_verdict import GeneratorVerdict
 
     from .candidate import Candidate
 
@@ -21,6 +29,10 @@ def unfiltered_refusal(source: object, verdict: GeneratorVerdict, *, publishes_m
     """Return the refusal of the public images `source`, or None if the verdict on them allows it."""
     found = []
     if verdict.unfiltered_data:
+        record_start = (
+            ". If the run was started from another of your runs, first record that with `facechain train --resume "
+            "--from PARENT --data DATA --out RUN`"
+        )
         found.append(
             (
                 (
@@ -29,7 +41,7 @@ def unfiltered_refusal(source: object, verdict: GeneratorVerdict, *, publishes_m
                 ),
                 (
                     "keep the generator in its run folder, and make a new batch with `produce --reference FACES`, where "
-                    "FACES has all of those images"
+                    f"FACES has all of those images{record_start if UNKNOWN_DATA in verdict.unfiltered_data else ''}"
                 ),
             )
         )
@@ -61,7 +73,33 @@ async def check_unfiltered(batch: Candidate) -> Refusal | None:
     if draft.publication is Publication.PRIVATE:
         return None
     verdict = await in_thread(lambda: batch.verdict)
-    return unfiltered_refusal(draft.source, verdict, publishes_model=draft.published_model is not None)
+    publishes_model = draft.published_model is not None
+    if publishes_model and await in_thread(_has_left_gaps, batch):
+        verdict = replace(verdict, model_reveals_faces=True)
+    return unfiltered_refusal(draft.source, verdict, publishes_model=publishes_model)
+
+
+def _has_left_gaps(batch: Candidate) -> bool:
+    """Return whether the generator is private, and an earlier batch of it may have been filtered against its own data."""
+    if public_data_name(batch.draft.stages) is None:
+        return False
+    weights = _weights_of(batch.draft)
+    filters = (
+        dict(stage.details)
+        for _, earlier in batch.earlier
+        if weights & _weights_of(earlier)
+        for stage in earlier.stages
+        if stage.stage_type is StageType.FILTER
+    )
+    return any("rejected" in each and each.get(REFERENCE) != FilterReference.OTHER for each in filters)
+
+
+def _weights_of(draft: Draft) -> set[str]:
+    """Return in hex the hashes by which a batch's training and generation stages name its generator."""
+    trained = {stage.artifact.hex() for stage in draft.stages if stage.stage_type is StageType.TRAINING}
+    return trained | {
+        value for stage in draft.stages for name, value in stage.details if name == "checkpoint_sha256"
+    }
 
 
 async def check_measurements(batch: Candidate) -> Refusal | None:

@@ -59,6 +59,8 @@ def test_only_filtered_faces_are_published(said):
     said(f"{PRODUCE} --out older --no-submit")
     forget_verdict("older/batch.json")
     said("submit --batch older --key sam")
+    said("certificate new Example")
+    said("mark usual/images --out marked")
 
     Path("faces").rename("moved")
     assert "--reference" in said(f"{PRODUCE} --out lost --yes", 5)
@@ -73,8 +75,22 @@ def test_generated_faces_are_refused_by_every_way_in(said):
     said(TRAIN)
     said("generate --generator run --count 1 --out above/made")
     shutil.make_archive("made", "zip", "above/made")
-    for source in ("above/made", "above", "above/made/00000000.png", "made.zip"):
+    said("generate --count 1 --out built-in")
+    for mixed in ("two/a", "nested"):
+        shutil.copytree("built-in", mixed)
+    for mixed in ("two/b", "nested/below"):
+        shutil.copytree("above/made", mixed)
+    shutil.make_archive("two", "zip", "two")
+    said("certificate new Example")
+    for source in ("above/made", "above", "above/made/00000000.png", "made.zip", "two.zip", "nested"):
         assert "--disclose unfiltered" in said(f"submit --batch {source} --key sam --yes", 5)
+        assert "--disclose unfiltered" in said(f"mark {source} --out marked", 5)
+    assert not Path("marked").exists()
+    said("mark above --out marked --disclose unfiltered")
+    shutil.rmtree("two/b")
+    shutil.make_archive("two", "zip", "two")
+    said("mark two.zip --out honest")
+    said("submit --batch two.zip --key sam --yes")
     assert "--disclose unfiltered" in said(
         "produce --images made.zip --model m --out again --key sam --yes", 5
     )
@@ -104,5 +120,11 @@ def test_a_private_run_publishes_neither_measurements_nor_gaps_by_default(said):
     assert "--disclose measurements" in said("submit --batch measured --key sam --yes", 5)
     said("submit --batch measured --key sam --disclose measurements")
 
+    for name in ("early", "late"):
+        said(f"{PRODUCE} --out {name} --publish-model --no-submit")
+    write_folder(made_faces(people=40, per_person=1, seed=7), Path("others"))
+    said(f"{PRODUCE} --out compared --reference others --disclose unfiltered")
+    said("submit --batch early --key sam")
     said(f"{PRODUCE} --out filtered --reference faces")
+    assert "--disclose unfiltered" in said("submit --batch late --key sam --yes", 5)
     assert "--disclose unfiltered" in said(f"{PRODUCE} --out model --publish-model", 5)

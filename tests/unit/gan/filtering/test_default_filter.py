@@ -1,6 +1,7 @@
 """A generator's faces are compared with all that it learned without privacy, and its folders record the verdict."""
 
 import json
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -9,12 +10,15 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
+from facechain.client.submitting.gate.training_faces import unfiltered_refusal
 from facechain.gan.batch.source import BatchSource
+from facechain.gan.batch.unfinished_run import stopped_description, stopped_generator
 from facechain.gan.data.data_record import RECORD_FILE, plain_digest
+from facechain.gan.errors import FilterError
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.filtering.build_release_filter import ReferenceFaces
 from facechain.gan.filtering.near_copy_filter import NearCopyFilter
-from facechain.media.dataset.generator_verdict import FILTER_MEASUREMENTS
+from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS, GeneratorVerdict
 from support.faces import made_faces, write_folder
 
 FIRST, SECOND, PRIVATE = (made_faces(people=24, per_person=1, seed=seed) for seed in range(3))
@@ -130,3 +134,60 @@ def test_a_run_that_is_resumed_remembers_where_its_data_is_now(runs):
     assert produce("--generator=old")["verdict"]["unfiltered_data"]
     assert run(["train", "--resume", f"--data={runs / 'first-faces'}", "--out=old"]) == 0
     assert not produce("--generator=old", out="again")["verdict"]["unfiltered_data"]
+
+
+def test_a_run_learns_where_it_started_from_the_advised_command(runs):
+    shutil.copytree(runs / "second", "old")
+    Path("old", RECORD_FILE).unlink()
+    verdict = GeneratorVerdict.of(produce("--generator=old")["verdict"], [])
+    advice = unfiltered_refusal("batch", verdict, publishes_model=False).safer_step
+    names = {"PARENT": runs / "first", "DATA": runs / "second-faces", "RUN": "old"}
+    assert (
+        run([str(names.get(word, word)) for word in re.search("`facechain (.*?)`", advice)[1].split()]) == 0
+    )
+    assert not produce("--generator=old", out="again")["verdict"]["unfiltered_data"]
+
+
+def test_private_faces_in_an_earlier_runs_folder_are_not_filtered_against(runs):
+    reference = BatchSource.of_generator(*open_any_generator(runs / "private")).default_reference()
+    shutil.copytree(reference.path, "faces")
+    shutil.copytree(runs / "private-faces", "faces/private")
+    with pytest.raises(FilterError, match="includes images of this private run"):
+        replace(reference, path=Path("faces")).open_filter()
+
+
+@pytest.mark.parametrize(
+    "options, is_filtered", [([], True), (["--disclose=unfiltered"], False), (["--private"], False)]
+)
+def test_a_round_that_began_unfiltered_starts_again_unless_the_gate_accepts_it(
+    runs, monkeypatch, options, is_filtered
+):
+    def stop(*_):
+        raise KeyboardInterrupt
+
+    command = [
+        "produce",
+        "--no-submit",
+        "--count=1",
+        "--batches=1",
+        "--out=rounds",
+        f"--generator={runs / 'first'}",
+    ]
+    with monkeypatch.context() as patch:
+        patch.setattr(BatchSource, "default_reference", lambda *_, **__: None)
+        patch.setattr("facechain.gan.batch.produce.write_clustering", stop)
+        run([*command, *options])
+    assert stopped_description(Path("rounds/batch-000001")).reference is None
+    assert run([*command, *options]) == 0
+    assert bool(json.loads(Path("rounds/batch-000001/batch.json").read_text())["filter"]) is is_filtered
+
+
+def test_a_damaged_folder_is_repaired_with_its_own_generator():
+    command = ["produce", "--no-submit", "--count=1", "--micro-batch=2", "--out=batch"]
+    assert run([*command, "--generator=celeba-32"]) == 0
+    assert stopped_generator(Path("batch")) is None
+    (image,) = Path("batch/images").iterdir()
+    whole = image.read_bytes()
+    image.write_bytes(b"")
+    assert run(command) == 0
+    assert image.read_bytes() == whole

@@ -8,9 +8,11 @@ Source: ``docs/formats.md``, section "batch.json".
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import posixpath
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -23,13 +25,14 @@ from facechain.consensus.audit.privacy_claims import (
     StageLike,
     public_data_name,
 )
+from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.built_in_generators import built_in_generator
 from facechain.system.errors import ExplainedError
+from facechain.system.files.file_names import BATCH_FILE, IMAGES, STAGE_FILE
+from facechain.system.files.file_sources import Source, read_path
 
-from .batch_file import BatchFile, read_batch_file
-from .layout import BATCH_FILE, IMAGES, STAGE_FILE
-from .local_names import FILE_FORMAT
-
+FILE_FORMAT: Final = "format"
+"""The key of a detail that only the records which are built from a generator's file have."""
 VERDICT_FIELD: Final = "verdict"
 UNKNOWN_DATA: Final = "unknown"
 FEW_FACES_WARNING: Final = (
@@ -50,6 +53,10 @@ FILTER_MEASUREMENTS: Final = frozenset(
     }
 )
 """What a release filter measures on real faces. With these figures, someone could confirm a guess at one of the faces."""
+
+_RECORD_BYTES_MAX: Final = 2**24
+_NOT_OUR_RECORD: Final = (ExplainedError, OSError, KeyError, TypeError, ValueError, RecursionError)
+"""The errors from reading another program's file that has the name of a record."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,9 +85,11 @@ class GeneratorVerdict:
         )
 
     @classmethod
-    def of_record(cls, record: BatchFile) -> Self:
+    def of_record(cls, data: bytes) -> Self:
         """Return the verdict in a `batch.json` or `stage.json`. Raise KeyError, TypeError or ValueError if it has no stages."""
-        return cls.of(record.content.get(VERDICT_FIELD), list(map(DescribedStage.of, record.stages)))
+        if not isinstance(content := parse_json(data), dict):
+            raise TypeError("the record is not a JSON object")
+        return cls.of(content.get(VERDICT_FIELD), list(map(DescribedStage.of, content["stages"])))
 
     @classmethod
     def of_folder(cls, folder: Path) -> Self:
@@ -89,12 +98,25 @@ class GeneratorVerdict:
         if (real := folder.resolve()).name == IMAGES:
             records.append(real.with_name(BATCH_FILE))
         for path in records:
-            with suppress(
-                ExplainedError, OSError, KeyError, TypeError, ValueError
-            ):  # it may be another program's
+            with suppress(*_NOT_OUR_RECORD):
                 if path.is_file():
-                    return cls.of_record(read_batch_file(path))
+                    return cls.of_record(read_path(str(path), _RECORD_BYTES_MAX))
         return cls()
+
+    @classmethod
+    def of_images(cls, source: Source, names: Iterable[str]) -> Self:
+        """Return the verdict on some images of a folder or archive. The closest record above an image counts for it."""
+        present = set(source.names)
+
+        @cache
+        def closest(folder: str) -> GeneratorVerdict:
+            for name in (posixpath.join(folder, BATCH_FILE), posixpath.join(folder, STAGE_FILE)):
+                with suppress(*_NOT_OUR_RECORD):
+                    if name in present:
+                        return cls.of_record(source.read(name, max_bytes=_RECORD_BYTES_MAX))
+            return closest(folder.rpartition("/")[0]) if folder else cls()
+
+        return cls.of_all([closest(folder) for folder in dict.fromkeys(map(posixpath.dirname, names))])
 
     @classmethod
     def of(cls, saved: Mapping[str, Any] | None, stages: Sequence[StageLike]) -> Self:
