@@ -544,7 +544,8 @@ class AsyncNodeClient:
                 manifests.
             title: a name for the batch, of at most 100 characters. Titles are permanently public, even for a
                 private batch. Default: the title from `facechain produce`, if there is one.
-            replaces: the link or id of an earlier batch of yours that this one replaces.
+            replaces: the link or id of an earlier batch of yours that this one replaces. Its title, terms and choice
+                of attachments apply unless you state others.
             terms: the images' terms of use, in one line.
             publish_folder: also publish the folder's paths and its non-image files.
             attach: with `publish_folder`, patterns for the images that are published without being registered.
@@ -561,7 +562,8 @@ class AsyncNodeClient:
 
         Raises:
             DisclosureRefusedError: the batch would make something private public that `disclose` does not name.
-            RefusedError: the batch looks like a mistake, and `yes` is not set.
+            RefusedError: the batch looks like a mistake, and `yes` is not set. Or the node does not accept one of
+                the files. Any other failed upload raises a `ClientError` too.
         """
         confirmations = confirmations_of(wait, timeout_seconds)
         request = SubmitRequest(
@@ -614,6 +616,7 @@ class AsyncNodeClient:
         has already used today, pass its public key as `author`. If the files would be uploaded, the images'
         hashes are also sent to the node, to check whether an earlier erasure blocks them.
         """
+        from facechain.client.submitting.inheritance import read_version
         from facechain.client.submitting.likely_mistakes import likely_mistakes
         from facechain.client.submitting.planning import plan_batch, read_request
 
@@ -636,7 +639,9 @@ class AsyncNodeClient:
             author=author or b"",
             disclose=disclosed_kinds(disclose),
         )
-        folder = await in_thread(read_request, request, lambda *_: None)
+        folder, request = await read_version(
+            self.api, self._outbox(), request, lambda given: in_thread(read_request, given, lambda *_: None)
+        )
         plan = await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
         mistakes = await likely_mistakes(self.api, self._outbox(), folder, request)
         return plan.with_mistakes(mistake.warning for mistake in mistakes)
@@ -716,6 +721,7 @@ class AsyncNodeClient:
             open_key=lambda: key,
             timeout_seconds=timeout_seconds,
             on_progress=on_progress,
+            must_upload=True,
         )
 
     async def _wait_if_final(
@@ -776,6 +782,7 @@ class AsyncNodeClient:
         key: LedgerKey,
         reason: str,
         record: int | None = None,
+        keep_shared: bool = False,
         force: bool = False,
         yes: bool = False,
         keep_attached: bool = False,
@@ -789,8 +796,8 @@ class AsyncNodeClient:
         administrator's. A batch with several parts needs one statement for each part, and the status of the
         last statement is returned.
 
-        If other batches of the author would lose images, this raises `RefusedError`, unless you pass `yes`. If
-        the target also has a newer version, you need `force` instead. If an
+        If other batches of the author would lose images, this raises `RefusedError`. For an image, pass `yes` to go
+        on. For a batch, pass `keep_shared` to remove only the images that no other batch uses, or `force`. If an
         image stays valid through another key's registration, the method withdraws what `key` is allowed to,
         and then raises `RefusedError`.
 
@@ -809,7 +816,7 @@ class AsyncNodeClient:
             record=record,
             reason=reason,
             keep_attached=keep_attached,
-            guard=LossGuard.for_program(force=force, yes=yes),
+            guard=LossGuard.for_program(force=force, yes=yes, keep_shared=keep_shared),
         )
         author = self._author(key)
         sent = await send_retractions(
@@ -824,6 +831,7 @@ class AsyncNodeClient:
         target: Id | Image,
         *,
         key: LedgerKey,
+        keep_shared: bool = False,
         force: bool = False,
         yes: bool = False,
         wait: WaitFor = 0,
@@ -834,8 +842,8 @@ class AsyncNodeClient:
         `key` must be the key that registered the files first, or an administrator's. Specify an image as a
         path, bytes or a hash.
 
-        If other batches of the author would lose images, this raises `RefusedError`, unless you pass `yes`. If
-        the target also has a newer version, you need `force` instead.
+        If other batches of the author would lose images, this raises `RefusedError`. For an image, pass `yes` to go
+        on. For a batch, pass `keep_shared` to remove only the images that no other batch uses, or `force`.
         """
         from facechain.client.marking.manage_queued_images import queued_images
         from facechain.client.submitting.removals.erasure import erase
@@ -851,7 +859,7 @@ class AsyncNodeClient:
             wait=confirmations,
             timeout_seconds=timeout_seconds,
             queued=queued,
-            guard=LossGuard.for_program(force=force, yes=yes),
+            guard=LossGuard.for_program(force=force, yes=yes, keep_shared=keep_shared),
         )
         await self._wait_if_final(wait, (status.id for status in receipt.statements), timeout_seconds)
         return receipt

@@ -312,11 +312,8 @@ class SubmissionReporter:
             self._progress("", 1, 1)
             self._on_receipt(receipt)
 
-    def finish(self, receipt: SubmissionReceipt, *, can_resume: bool = True) -> SubmissionReceipt:
-        """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt.
-
-        `can_resume` says whether the files are still where a later upload would read them.
-        """
+    def finish(self, receipt: SubmissionReceipt) -> SubmissionReceipt:
+        """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt."""
         if (error := receipt.upload.failure()) is not None:
             self.failed_uploads.append(error)
             self._fail(error, receipt)
@@ -326,12 +323,6 @@ class SubmissionReporter:
             return receipt
         self._on_receipt(receipt)
         upload = receipt.upload
-        if upload.failed:
-            retry = ". To try again, run `facechain submit --resume`" if can_resume else ""
-            say_warning(
-                f"{upload.failed} of the files were not uploaded: {upload.skipped}. "
-                f"Their registration is not affected{retry}"
-            )
         if upload.not_shared:
             say(
                 f"note: only this node and its mirrors will serve {upload.not_shared} of the files, because those files exceed 4 MiB"

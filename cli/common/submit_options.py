@@ -41,7 +41,7 @@ replaces_option = click.option(
     "--replaces",
     metavar="LINK",
     help="Link or id of your earlier batch that this one replaces. The old link keeps working, and mentions the "
-    "new version.",
+    "new version, which inherits the title, terms and choice of attachments unless you state others.",
 )
 verbose_receipt_option = click.option(
     "--verbose", "-v", is_flag=True, help="Show all details, such as the id of each stage and part."

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 import click
 
-from facechain.cli.errors import CommandError
+from facechain.cli.errors import CommandError, changed_command
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.hash_parsing import hash_unless_file
+from facechain.consensus.base.steps import Plan, Step
 from facechain.media.dataset.link import is_web_address
 from facechain.node.settings.known_network import known_network
 
@@ -180,26 +181,36 @@ def emit_removal(content: dict[str, Any], *, as_json: bool, lines: Iterable[str]
 
 
 force_option = click.option(
-    "--force",
-    is_flag=True,
-    help="Continue even if the batch has a newer version or other batches would lose images.",
+    "--force", is_flag=True, help="Continue even if other batches would lose the images too."
+)
+keep_shared_option = click.option(
+    "--keep-shared", is_flag=True, help="Of a batch, remove only the images that no other batch uses."
 )
 
 
-def loss_guard(question: str, *, instead: Sequence[str], force: bool, is_waived: bool) -> LossGuard:
-    """Return a guard that warns which batches would lose images, and then asks `question`.
+def loss_guard(
+    question: str, *, force: bool, keep_shared: bool, yes: bool, instead: Sequence[str] = ()
+) -> LossGuard:
+    """Return a guard that refuses a batch whose images other batches use, and asks `question` about such an image.
 
-    `instead` lists commands that the user could run instead. They are printed only if the user named a whole
-    batch, and `force` is false.
+    `instead` has further steps that the refusal offers.
     """
     from facechain.client.submitting.removals.shared_images import LossGuard
 
-    def before_loss(is_image: bool) -> None:  # noqa: FBT001 - a callback
-        for line in () if is_image or force else instead:
-            say(line)
-        require_yes(question, is_waived=is_waived or force, undone="signed")
-
-    return LossGuard(force=force, on_warning=cache(say_warning), before_loss=before_loss)
+    return LossGuard(
+        force=force,
+        keep_shared=keep_shared,
+        on_warning=cache(say_warning),
+        before_loss=partial(require_yes, question, is_waived=yes, undone="signed"),
+        ways_forward=Plan(
+            Step(
+                "to remove only the images that no other batch uses, ",
+                changed_command({"--keep-shared": None}),
+            ),
+            *instead,
+            "to remove the shared images from every batch too, add --force",
+        ),
+    )
 
 
 def read_target(text: str) -> WithdrawalTarget:

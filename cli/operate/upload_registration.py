@@ -128,6 +128,7 @@ async def register(
                     outbox=Outbox.of(DataDir(root=folder)),
                     open_key=lambda: key,
                     timeout_seconds=TIMEOUT_SECONDS,
+                    must_upload=True,
                 )
                 receipt = await submitter.send(request)
         except ClientError as error:

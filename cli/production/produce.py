@@ -36,7 +36,7 @@ from .produce_progress import moving_bars
 from .producer_node import (
     Schedule,
     check_model,
-    find_version_mistakes,
+    check_version,
     open_delivery,
     run_rounds,
 )
@@ -103,7 +103,8 @@ def produce(
         warnings = [*said, *(mistake.warning for mistake in mistakes)]
         if submit and key and not out.exists():
             check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-            mistakes += find_version_mistakes(producer, target, predecessor)
+            if predecessor is not None:
+                check_version(producer, target, predecessor, batch_options.disclose)
             warn_and_ask(mistakes, yes=batch_options.yes)
             said += (mistake.warning for mistake in mistakes)
         elif not submit:  # the submission of a folder that is already written asks by itself

@@ -17,7 +17,12 @@ from facechain.cli.common.durations import duration_seconds
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.options import Wait, add_options, bundle_options
 from facechain.cli.common.output import emit, say
-from facechain.cli.common.submit_image_batch import SubmissionTarget, for_target, open_author
+from facechain.cli.common.submit_image_batch import (
+    SubmissionTarget,
+    advising_commands,
+    for_target,
+    open_author,
+)
 from facechain.cli.errors import (
     CheckFailedError,
     NotFoundError,
@@ -33,7 +38,6 @@ from facechain.system.data_dir import DataDir
 from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
-    from facechain.client.submitting.likely_mistakes import LikelyMistake
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.request import SubmitRequest
     from facechain.client.submitting.unattended import UnattendedSubmitter
@@ -184,28 +188,21 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
     target.ask(check)
 
 
-def find_version_mistakes(
-    producer: BatchProducer, target: SubmissionTarget, predecessor: bytes | None
-) -> list[LikelyMistake]:
-    """Return the likely mistakes in a planned batch that replaces `predecessor`.
+def check_version(
+    producer: BatchProducer, target: SubmissionTarget, predecessor: bytes, disclose: frozenset[str]
+) -> None:
+    """Refuse to generate a batch that could not replace `predecessor`."""
+    from facechain.client.submitting.gate.planned_batches import check_planned_version
 
-    A mistake is something that the predecessor has and the new version would lack, such as a title. The check
-    runs before any face is generated.
-    """
-    from facechain.client.submitting.likely_mistakes import planned_version_mistakes
-
-    if predecessor is None:
-        return []
-    source, options = producer.source, producer.description.options
-    find = partial(
-        planned_version_mistakes,
+    check = partial(
+        check_planned_version,
         outbox=target.outbox,
         replaces=predecessor,
-        is_public=options.public,
-        has_title=options.title is not None,
-        has_terms=source.terms is not None or options.model_statement is not None,
+        is_public=producer.description.options.public,
+        disclose=disclose,
     )
-    return target.ask(find)
+    with advising_commands():
+        target.ask(check)
 
 
 def open_delivery(target: SubmissionTarget, request: SubmitRequest, *, wait: int) -> RoundDelivery:

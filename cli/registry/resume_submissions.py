@@ -6,7 +6,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import cache, partial
-from pathlib import Path
 from typing import Any
 
 from facechain.cli.common.final_wait import await_final
@@ -65,7 +64,7 @@ def resume_all(
             if batch.error is not None:
                 failures.append(_with_commands(batch.error, target))
             elif batch.receipt is not None:
-                receipt = reporter.finish(batch.receipt, can_resume=Path(batch.path).exists())
+                receipt = reporter.finish(batch.receipt)
                 say_detail(f"{receipt.images} images of {batch.source}: {receipt.level}")
         for backlog in backlogs(target.data_dir.root):
             try:

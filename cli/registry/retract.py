@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
 
@@ -22,6 +22,7 @@ from facechain.cli.common.submit_statement import (
     Signing,
     emit_removal,
     force_option,
+    keep_shared_option,
     loss_guard,
     read_target,
     receipt_json,
@@ -38,11 +39,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.removals.retraction import RetractionPlan
     from facechain.client.submitting.removals.shared_images import LossGuard
     from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
-
-_KEEP_BOTH: Final = (
-    "To keep their images, leave this batch as it is, and publish the corrected folder with: facechain submit "
-    "--batch FOLDER --replaces LINK"
-)
 
 
 @click.command(
@@ -68,6 +64,7 @@ _KEEP_BOTH: Final = (
     help="Withdraw only the claim that the images are AI-generated. Versions of your batch that include the files "
     "as attachments keep them.",
 )
+@keep_shared_option
 @force_option
 @yes_option
 @removal_options
@@ -77,6 +74,7 @@ def retract(
     record: int | None,
     reason: str,
     signing: Signing,
+    keep_shared: bool = False,
     force: bool = False,
     yes: bool = False,
     more: tuple[Path, ...] = (),
@@ -92,14 +90,15 @@ def retract(
     reason, and nodes stop serving the file. To delete a file but keep its registration valid, use `facechain
     erase`.
 
-    Later batches with these images lose them too. The command lists any by the same author, and asks first.
-    Scripts need --key, and then --yes. The exit code is 5 if an older batch keeps one of the images valid.
+    Later batches with these images lose them too. If the same author has any, a batch is refused unless you pass
+    --keep-shared or --force, and an image needs confirmation. Scripts need --key, and confirm with --yes. The exit code is 5 if an older batch keeps one of the images valid.
     """
     from facechain.client.submitting.removals.retraction import send_retractions
 
     subject = join_names([target, *map(str, more)]) if record is None else f"record {record} of {target}"
+    subject = f"the unshared images of {subject}" if keep_shared else subject
     signing = with_usual_key(signing, f"Withdraw {subject}", yes=yes)
-    guard = loss_guard("Withdraw it anyway?", instead=[_KEEP_BOTH], force=force, is_waived=yes)
+    guard = loss_guard("Withdraw it anyway?", force=force, keep_shared=keep_shared, yes=yes)
     plan = _plan(target, more, signing, guard, record=record, reason=reason, keep_attached=keep_attached)
     send = partial(send_retractions, outbox=signing.outbox, author=signing.author(), payloads=plan.payloads)
     sent = signing.ask_and_wait(partial(send, wait=signing.wait, timeout_seconds=signing.timeout))

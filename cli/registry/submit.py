@@ -36,6 +36,7 @@ from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
     advising_commands,
     for_target,
+    in_this_thread,
     listing_rows,
     read_predecessor,
     say_meant_command,
@@ -323,28 +324,34 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
     With the data directory's genesis, it needs neither a valid address nor a valid token.
     """
     from facechain.client.submitting.checks.fixed_details import author_name
+    from facechain.client.submitting.inheritance import read_version
     from facechain.client.submitting.likely_mistakes import likely_mistakes
     from facechain.client.submitting.planning import plan_batch, read_request
     from facechain.node.settings.genesis_file import read_genesis
 
-    with bars() as progress:
-        folder = read_request(request, progress)
-    say_skipped(folder)
+    def read(completed: SubmitRequest) -> BatchFolder:
+        with bars() as progress:
+            folder = read_request(completed, progress)
+        say_skipped(folder)
+        return folder
+
+    run_blocking = in_this_thread()
     outbox, genesis_file = target.outbox, target.data_dir.genesis_file
     mistakes: list[LikelyMistake] = []
 
-    async def check(client: NodeApi | None) -> tuple[BatchPlan, str | None]:
+    async def check(client: NodeApi | None) -> tuple[BatchPlan, BatchFolder, str | None]:
         async def genesis() -> Genesis:
             return (
                 await client.genesis() if client and request.network is None else read_genesis(genesis_file)
             )
 
-        plan = await plan_batch(client, outbox, folder, request, genesis)
-        mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, request))
+        folder, completed = await read_version(client, outbox, request, partial(run_blocking, read))
+        plan = await plan_batch(client, outbox, folder, completed, genesis)
+        mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, completed))
         plan = plan.with_mistakes(mistake.warning for mistake in mistakes)
-        return plan, await author_name(client, request.author) if client and request.author else None
+        return plan, folder, await author_name(client, request.author) if client and request.author else None
 
-    plan, name = _with_optional_node(target, check, needs_node=request.network is None)
+    plan, folder, name = _with_optional_node(target, check, needs_node=request.network is None)
     for warning in dict.fromkeys((*plan.warnings, *plan.likely_mistakes)):
         say_warning(warning)
     say_meant_command(mistakes, folder)

@@ -31,6 +31,7 @@ from facechain.media.dataset.layout import (
 )
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES, origin_of_source
 from facechain.media.watermark.registration_code import NUMBERING_FILE
+from facechain.node.wire.limits import SMALLEST_LIMIT_BYTES
 from facechain.system.files.file_sources import Source, SubSource
 
 from .batch_fields import BatchFields
@@ -141,6 +142,19 @@ class BatchFolder:
     """Warnings about likely mistakes of the author, which the plan and the receipt show."""
     unregistered_in_shards: tuple[str, ...] = ()
     """The paths of the images in shards that the author's patterns keep from being registered."""
+
+    large_files: Mapping[bytes, tuple[str, int]] = field(default_factory=dict)
+    """By hash, the name and the size in bytes of each image that some nodes would not accept."""
+
+    @property
+    def paths(self) -> list[Path]:
+        """Where the images are, if all were passed as a list of paths. Otherwise the list is empty."""
+        source = self.source
+        return (
+            source.paths
+            if isinstance(source, ListedImages) and len(source.paths) == len(source.names)
+            else []
+        )
 
     def describe(self, name: str) -> str:
         """Return how messages name one of the batch's images."""
@@ -285,6 +299,7 @@ def read_plain_images(
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
         content=PrivateContent.of(private, crops),
+        large_files=_large_files(source, images),
         has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
     if replacement is not None:
@@ -295,6 +310,11 @@ def read_plain_images(
     return _with_marked_model(
         replace(folder, composites=kinds, image_groups=groups), {image.model for image in images}
     )
+
+
+def _large_files(source: Source, images: Sequence[ImageFacts]) -> dict[bytes, tuple[str, int]]:
+    large = (image for image in images if image.size_bytes > SMALLEST_LIMIT_BYTES)
+    return {image.file_hash: (source.describe(image.name), image.size_bytes) for image in large}
 
 
 def _records_of(images: Sequence[ImageFacts], indices: Sequence[int]) -> Records:
@@ -426,6 +446,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         model=facts.reference("model", stages),
         clustering=facts.reference("clustering", stages),
         filter=facts.reference("filter", stages),
+        large_files=_large_files(source, images),
         content=PrivateContent(crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else ()),
     )
 

@@ -2,13 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from facechain.consensus.base.hashing import sha256
 from facechain.media.pixels.pixel_hashing import MAX_FILE_BYTES
 from facechain.system.files.file_sources import HEAD_BYTES, read_path
 
 from .batch_rejection import BatchRejected
+
+
+def read_paths(paths: Sequence[Path], wanted: Collection[bytes]) -> Iterator[tuple[bytes, str, bytes]]:
+    """Yield the hash, name and bytes of each wanted file among `paths` once. Unreadable files are skipped."""
+    rest = set(wanted)
+    for path in paths:
+        with suppress(BatchRejected):
+            if (
+                rest
+                and (digest := sha256(data := read_path(str(path), MAX_FILE_BYTES, BatchRejected))) in rest
+            ):
+                rest.remove(digest)
+                yield digest, str(path), data
 
 
 class ListedImages:

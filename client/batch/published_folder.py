@@ -13,7 +13,7 @@ from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import joined
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
-from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, ListedFile, encode_list
+from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, FileList, ListedFile, encode_list
 from facechain.media.dataset.layout import STAGE_FILE, find_batches
 from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, revealed_digests
 from facechain.media.dataset.shards import ShardForm
@@ -33,6 +33,7 @@ from facechain.system.files.file_sources import FolderSource, Source, ZipSource,
 
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
+from .inherited_attachments import still_attached
 from .private_content import PrivateContent, in_attachment
 from .secret_checks import check_no_sheet, possible_sheets, refuse_files
 from .sharded_folder import ShardedFolder, find_shards, open_shards
@@ -59,12 +60,13 @@ def read_published_folder(
     register: Sequence[str] = (),
     upload: bool = True,
     own_secrets: OwnSecrets | None = None,
+    earlier: FileList | None = None,
 ) -> BatchFolder:
     """Read and check a folder, and return its batch with the file list.
 
     Images that match `attach` become attachments. If `register` has patterns, images that match none of them
     become attachments too. If `upload` is False, the folder may have shards, and the images inside them are
-    registered like its other images.
+    registered like its other images. Without `register`, what the `earlier` version attached stays attached.
 
     Raises:
         BatchRejected: the batch is invalid, or a path or an attachment must not be published.
@@ -82,10 +84,13 @@ def read_published_folder(
         _check_shards(path, sharded)
         source, packed = sharded if sharded.shards else tree, sharded.packed
         chosen = attached_names(path, source, [*names, *packed], attach=attach, register=register)
+        digests = _hash_shards(tree, sharded.shards, partial(on_progress, "hash shards"))
+        if earlier is not None and not register:
+            images = {*names, *packed}.difference(plain)
+            chosen |= still_attached(earlier, images, digests, partial(_digest_if_sized, tree, packed))
         attached = sorted(chosen.union(plain).difference(packed, sharded.shards))
         with _advising_on_shards(tree, plain if upload else ()):
-            digests = _hash_attachments(tree, attached, sharded.secrets, partial(on_progress, "attach"))
-        digests |= _hash_shards(tree, sharded.shards, partial(on_progress, "hash shards"))
+            digests |= _hash_attachments(tree, attached, sharded.secrets, partial(on_progress, "attach"))
         beside = frozenset((*own, *withheld, *plain, *chosen, *sharded.own_files))
         batch = _read_images(path, source, beside, partial(on_progress, "read"), skip_damaged=skip_damaged)
         check_no_sheet(
@@ -103,6 +108,16 @@ def read_published_folder(
             content=PrivateContent.of_all([batch.content, *_private_content(tree, attached)]),
             warnings=(*batch.warnings, *_warnings(path, names, withheld), *_shard_warnings(sharded)),
         )
+
+
+def _digest_if_sized(
+    tree: FolderSource | ZipSource, packed: Collection[str], name: str, sizes: Collection[int]
+) -> bytes | None:
+    """Return a file's hash if it has one of these sizes, and is not inside a shard."""
+    if name in packed or _size_of(tree, name) not in sizes:
+        return None
+    with tree.open(name) as file:
+        return RecordedFile.of_pieces(pieces_of(file)).digest
 
 
 def _revealing_files(tree: FolderSource | ZipSource) -> list[str]:

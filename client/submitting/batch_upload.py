@@ -168,6 +168,7 @@ class BatchUpload:
         if not leaves or not wanted:
             self.result = UploadResult(skipped=KEPT_BACK if leaves else PRIVATE)
             return
+        paths = await in_thread(self.batch.saved.paths) if self.folder is None else []
         erased = frozenset(await in_thread(self.batch.erased))
         erased = erased.union(
             *(part.payload.records.file_hashes() for part in self.batch.parts if part.records_root in erased)
@@ -179,7 +180,7 @@ class BatchUpload:
                 return
             files = frozenset(self.batch.saved.records().file_hashes()) - erased - self._removed()
             sent = await send_references(
-                self.client, draft, files, self.folder, self.author(), is_repeat=self._is_repeat
+                self.client, draft, files, self.folder, self.author(), is_repeat=self._is_repeat, paths=paths
             )
             self.result = UploadResult.from_json(sent)
             return
@@ -193,10 +194,11 @@ class BatchUpload:
             content_key=await in_thread(self._content_key) if draft.is_encrypted else None,
             erased=erased,
             listed=self.listed,
+            paths=paths,
             is_repeat=self._is_repeat,
             known_removed=self._removed(),
         )
-        self.result = UploadResult.from_json(sent)
+        self.result = UploadResult.from_json(sent).with_refusals_as_failure()
         await self._send_labels(erased)
 
     def _may_send_previews(self) -> bool:

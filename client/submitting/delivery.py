@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
+from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.final_blocks import FinalBlocksLost
 from facechain.client.base.links import batch_link
 from facechain.client.base.node_requests import NodeRefused
@@ -135,13 +135,6 @@ class BatchDelivery:
             is_finished = True
         finally:
             self.receipt = await in_thread(_save_receipt, upload, is_finished=is_finished)  # 8. receipt
-        if batch.draft.is_encrypted and upload.result.failed:
-            if isinstance(failure := upload.result.failure(), UnreachableError):
-                raise failure
-            raise RefusedError(
-                f"{upload.result.failed} of the encrypted files were not uploaded, so viewers cannot open "
-                f"them: {upload.result.skipped}"
-            )
         return self.receipt
 
     async def _check(self, batch: PreparedBatch) -> tuple[PreparedBatch, list[str]]:

@@ -18,21 +18,17 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.links import batch_link
 from facechain.client.base.versions import newer_version
 from facechain.client.batch.published_folder import matching_names
-from facechain.client.batch.stated_details import has_fixed_terms
 from facechain.client.submitting.checks.earlier_claims import still_claimed
-from facechain.client.submitting.checks.erased_pixels import erased_pixel_warnings
+from facechain.client.submitting.checks.erased_pixels import erased_warnings
 from facechain.client.submitting.checks.renamed_stages import earlier_stages
 from facechain.client.submitting.checks.withdrawn_models import known_stages
 from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
 from facechain.client.submitting.gate.refusal import NotConfirmedError
-from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
-from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -47,22 +43,21 @@ from facechain.media.dataset.image_groups import (
     describe_groups,
     group_images,
 )
-from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.disclosure import Disclosure
 from facechain.media.files.generator_verdict import FEW_FACES_WARNING, GeneratorVerdict
 from facechain.media.files.listed_paths import paths_matching
 from facechain.media.option_advice import SAY_YES
 from facechain.system.errors import FileRejected
 
-from .batch_parts import all_parts, stage_details
+from .batch_parts import all_parts, registered_records, stage_details
 from .planning import draft_batch
-from .predecessor import find_predecessor
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
+    from .replaced_version import EarlierVersion
     from .request import SubmitRequest
 
 IMAGES_LOOKED_UP: Final = 5
@@ -71,6 +66,10 @@ REPACKED_GROWTH_MAX: Final = 2
 """How much larger than their room in an earlier shard images may be, since it was compressed or lacked some of them."""
 PATTERNS_MAX: Final = 8
 """The maximum number of patterns in a suggested command."""
+_PRUNED: Final = (
+    "the node has pruned the earlier version, and this data directory does not have it, so its title, terms, "
+    "attachments and privacy are not inherited"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,32 +83,6 @@ class LikelyMistake:
     """Whether the batch needs a yes. Otherwise going on harms nobody, and the warning only informs."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _EarlierVersion:
-    """What the node says about the batch that a submission replaces. Texts that it does not state are empty."""
-
-    first_part: bytes
-    details: Sequence[tuple[str, str]]
-    """The details of its clustering stage."""
-    terms: str
-    publication: Publication | None = None
-
-    def dropped(self, *, has_title: bool, has_terms: bool, takes_terms: bool = True) -> list[LikelyMistake]:
-        """Return warnings if this earlier version has a title or terms that the new version lacks.
-
-        If `takes_terms` is set, the warning about the terms suggests `--terms`.
-        """
-        found, title = [], safe_title(title_in(self.details) or "")
-        if title and not has_title:
-            warning = f'the earlier version has the title "{title}", but this one has none'
-            found.append(LikelyMistake(warning=warning, options=(("--title", title),), is_asked_about=False))
-        if self.terms and not has_terms:
-            warning = f'the earlier version has the terms "{self.terms}", but this one has none'
-            options = (("--terms", self.terms),) if takes_terms else ()
-            found.append(LikelyMistake(warning=warning, options=options, is_asked_about=False))
-        return found
-
-
 async def likely_mistakes(
     client: NodeApi,
     outbox: Outbox,
@@ -118,13 +91,12 @@ async def likely_mistakes(
     candidate: Candidate | None = None,
 ) -> list[LikelyMistake]:
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
-    # Both look at the folder as it was read, because the draft adds stages.
-    takes_terms, found = not has_fixed_terms(folder), _unprovable_portraits(folder)
+    found = _unprovable_portraits(folder)  # as it was read, because the draft adds stages
     folder, draft = await in_thread(draft_batch, outbox, folder, request)
+    judged = candidate or Candidate.of_folder(client, outbox, folder, draft, request)
     erased: list[str] = []
     with suppress(ClientError):
-        erased = await erased_pixel_warnings(client, outbox, folder, draft, candidate)
-    judged = candidate or Candidate.of_folder(client, outbox, folder, draft, request)
+        erased = erased_warnings(await judged.erasures(), is_key_known=bool(draft.author))
     of_stages = [
         *few_faces_mistakes(await in_thread(lambda: judged.verdict)),
         *await _name_mistakes(client, outbox, draft),
@@ -141,14 +113,12 @@ async def likely_mistakes(
     if not needs_all_checks:
         return of_stages
     found += of_files
-    found += await _more_public_version(client, outbox, folder, draft, saved)
+    found += await _uploads_kept_files(folder, draft, saved)
     if same:
         return found
     with suppress(ClientError):
-        if draft.replaces is not None:
-            found += await _dropped_from_predecessor(
-                client, outbox, folder, draft, request.node_options, takes_terms=takes_terms
-            )
+        if request.earlier is not None:
+            found += await _version_mistakes(client, folder, draft, request, request.earlier)
         elif link := await _earlier_link(client, folder, draft, saved):
             warning = (
                 f"this folder was published before, as {link}. Without --replaces, that link will not point "
@@ -164,28 +134,6 @@ async def likely_mistakes(
     if request.attach or request.register:
         return [*await in_thread(_names_found_elsewhere, folder, request.register), *found]
     return [await in_thread(_unlike_groups, folder), *found]
-
-
-async def planned_version_mistakes(
-    client: NodeApi,
-    outbox: Outbox,
-    replaces: bytes,
-    *,
-    has_title: bool,
-    has_terms: bool,
-    is_public: bool = False,
-) -> list[LikelyMistake]:
-    """Warn if a planned version would lose its predecessor's title, terms or privacy.
-
-    Use this before the images are generated. `likely_mistakes` gives the same warnings afterwards.
-    """
-    planned = Publication.PUBLISHED if is_public else Publication.PRIVATE
-    found = await _privacy_mistakes(client, outbox, replaces, planned, is_uploaded=False)
-    with suppress(ClientError):
-        earlier = await _earlier_version(client, outbox, replaces)
-        found += earlier.dropped(has_title=has_title, has_terms=has_terms)
-    # `produce` has no option --unpublished.
-    return [replace(item, options=()) if ("--unpublished", None) in item.options else item for item in found]
 
 
 def refuse_unconfirmed(mistakes: Sequence[LikelyMistake]) -> None:
@@ -254,11 +202,12 @@ async def _name_mistakes(client: NodeApi, outbox: Outbox, draft: Draft) -> list[
         with suppress(ClientError):
             network = draft.network or (await client.status()).network_id
             known = await in_thread(known_stages, outbox, network, draft.author, draft.stages)
-            earlier = await earlier_stages(client, draft.author, draft.stages, known)
+            new = [stage for stage in draft.stages if stage.label not in known]
+            earlier = await earlier_stages(client, [draft.author], new)
             found += (
                 LikelyMistake(warning=stage.warning, is_asked_about=False)
                 for stage in earlier
-                if stage.is_renamed
+                if stage.is_renamed and not stage.is_withdrawn
             )
     return found
 
@@ -277,48 +226,21 @@ def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=warning, is_asked_about=False)]
 
 
-async def _more_public_version(
-    client: NodeApi,
-    outbox: Outbox,
-    folder: BatchFolder,
-    draft: Draft,
-    saved: Sequence[tuple[OutboxBatch, Draft]],
+async def _uploads_kept_files(
+    folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
 ) -> list[LikelyMistake]:
-    """Warn if the batch shows more than the one that it replaces, or than earlier ones from the same folder."""
-    planned, is_uploaded = draft.publication, draft.with_objects
-    if Disclosure.WITHHELD in draft.disclose:
+    """Warn if the batch uploads files that the batches from the same folder kept back. The gate judges a version."""
+    is_uploaded = draft.with_objects and draft.publication is Publication.PUBLISHED
+    if Disclosure.WITHHELD in draft.disclose or draft.replaces or not (is_uploaded and folder.image_groups):
         return []
-    if draft.replaces is not None:
-        return await _privacy_mistakes(client, outbox, draft.replaces, planned, is_uploaded=is_uploaded)
-    before = await in_thread(_most_public_of_folder, folder, saved) if folder.image_groups else None
-    if before is None or before.publication is not Publication.PUBLISHED:  # the gate finds withheld images
+    before = await in_thread(_most_public_of_folder, folder, saved)
+    if before is None or before.publication is not Publication.PUBLISHED or before.with_objects:
         return []
-    return _more_public(None, before, planned, is_uploaded=is_uploaded)
-
-
-def _more_public(
-    earlier: Publication | None, saved: Draft | None, planned: Publication, *, is_uploaded: bool
-) -> list[LikelyMistake]:
-    """Warn of a version that shows more than its predecessor, as the node describes that or the outbox has `saved` it."""
-    earlier = earlier if saved is None else saved.publication
-    if earlier is not None and planned.openness > earlier.openness:
-        is_encrypted = saved is not None and saved.is_encrypted
-        was, option = ("encrypted", "--encrypt") if is_encrypted else (earlier.value, f"--{earlier.value}")
-        warning = f"the earlier version is {was}, but this one is {planned.value}, which makes it more public"
-    elif saved is not None and not saved.with_objects and is_uploaded and planned is Publication.PUBLISHED:
-        option = "--no-objects"
-        warning = (
-            "the earlier version's files were kept off the node, but this version uploads them, which makes "
-            "it more public"
-        )
-    else:
-        return []
-    return [
-        LikelyMistake(
-            warning=f"{warning}. To prevent this, pass {option}",
-            options=((option, None),),
-        )
-    ]
+    warning = (
+        "the earlier version's files were kept off the node, but this version uploads them, which makes it more "
+        "public. To prevent this, pass --no-objects"
+    )
+    return [LikelyMistake(warning=warning, options=(("--no-objects", None),))]
 
 
 def _is_from(folder: BatchFolder, draft: Draft) -> bool:
@@ -334,25 +256,6 @@ def _most_public_of_folder(folder: BatchFolder, saved: Sequence[tuple[OutboxBatc
             if is_here and not set(batch.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
                 drafts.append(earlier)
     return max(drafts, key=lambda draft: (draft.publication.openness, draft.with_objects), default=None)
-
-
-def _saved_draft(outbox: Outbox, batch: bytes) -> Draft | None:
-    """Return the draft from which this author submitted a batch, given the id of the batch or of a part."""
-    for saved in with_archived(outbox):
-        with suppress(CheckFailedError, OSError):
-            if batch.hex() in {saved.batch_id(), *(saved.receipt() or {}).get("batches", ())}:
-                return saved.draft()
-    return None
-
-
-async def _privacy_mistakes(
-    client: NodeApi, outbox: Outbox, replaces: bytes, planned: Publication, *, is_uploaded: bool
-) -> list[LikelyMistake]:
-    saved, earlier = await in_thread(_saved_draft, outbox, replaces), None
-    if saved is None:
-        with suppress(ClientError):
-            earlier = (await _earlier_version(client, outbox, replaces)).publication
-    return _more_public(earlier, saved, planned, is_uploaded=is_uploaded)
 
 
 def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:
@@ -391,42 +294,37 @@ def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[
     return ()
 
 
-async def _dropped_from_predecessor(
-    client: NodeApi,
-    outbox: Outbox,
-    folder: BatchFolder,
-    draft: Draft,
-    node_options: Sequence[str],
-    *,
-    takes_terms: bool,
+async def _version_mistakes(
+    client: NodeApi, folder: BatchFolder, draft: Draft, request: SubmitRequest, earlier: EarlierVersion
 ) -> list[LikelyMistake]:
-    """Return what the earlier version had and this one lacks: its title, its terms, and its choice of attachments."""
-    earlier = await _earlier_version(client, outbox, draft.replaces or b"")
-    first, has_terms = earlier.first_part, draft.terms is not None or draft.has_earlier_model
-    found = earlier.dropped(has_title=draft.title is not None, has_terms=has_terms, takes_terms=takes_terms)
-    if (recorded := RecordedFile.in_stage(earlier.details, AttachmentKind.FILE_LIST)) is not None:
-        with suppress(ClientError, FileRejected):  # the list may be erased
-            files = FileList.of(await download_list(client, first, recorded))
-            found += await in_thread(_formerly_attached, folder, files)
-    if folder.file_list is not None:
-        with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
-            if warning := await still_claimed(client, first, folder, draft, node_options):
-                found.append(LikelyMistake(warning=warning, is_asked_about=False))
+    """Return what could not be inherited from the earlier version, and where the request contradicts that version."""
+    if earlier.publication is None:
+        return [LikelyMistake(warning=_PRUNED)]
+    found = [] if earlier.files is None else await in_thread(_formerly_attached, folder, earlier.files)
+    if folder.file_list is None:
+        return found
+    with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
+        if earlier.recorded_list and earlier.files is None and not (request.attach or request.register):
+            found += await _perhaps_attached(client, folder, earlier.first_part)
+        if warning := await still_claimed(client, earlier.first_part, folder, draft, request.node_options):
+            found.append(LikelyMistake(warning=warning, is_asked_about=False))
     return found
 
 
-async def _earlier_version(client: NodeApi, outbox: Outbox, batch: bytes) -> _EarlierVersion:
-    first = (await find_predecessor(client, outbox, batch)).first_part
-    header = (await client.statement(first)).content.get("batch") or {}
-    model = await stage_details(client, header, "model")
-    return _EarlierVersion(
-        first_part=first,
-        details=await stage_details(client, header, "clustering"),
-        terms=dict(model).get(TERMS, ""),
-        publication=Publication.of(public=bool(header.get("public")), model_details=model)
-        if header
-        else None,
+async def _perhaps_attached(client: NodeApi, folder: BatchFolder, first_part: bytes) -> list[LikelyMistake]:
+    """Name the images that an earlier version without its file list did not register."""
+    registered: set[bytes] = set()
+    with suppress(ClientError):
+        for part in await all_parts(client, first_part) or (first_part,):
+            registered.update((await registered_records(client, part)).file_hashes())
+    named = zip(folder.names, folder.records.file_hashes(), strict=True)
+    if not (groups := group_images(sorted(name for name, digest in named if digest not in registered))):
+        return []
+    warning = (
+        "the earlier version's file list is gone, so it may have attached these images, which this one registers "
+        f"as AI-generated: {_described(groups)}. Choose the images with --register or --attach"
     )
+    return [LikelyMistake(warning=warning)]
 
 
 def _formerly_attached(folder: BatchFolder, earlier: FileList) -> list[LikelyMistake]:

@@ -16,10 +16,18 @@ from facechain.client.batch.batch_reader import BatchFolder, read_batch, read_im
 from facechain.client.batch.provenance_stages import mark_composite, mark_unpublished
 from facechain.client.batch.published_folder import read_published_folder
 from facechain.client.batch.secret_checks import check_plain_folder
-from facechain.client.batch.stated_details import with_details, with_model, with_terms, with_title
+from facechain.client.batch.stated_details import (
+    with_details,
+    with_inherited,
+    with_model,
+    with_terms,
+    with_title,
+)
 from facechain.client.submitting.checks.daily_quota import quota_warnings
 from facechain.client.submitting.checks.produced_batch_checks import check_planned_batch
 from facechain.client.submitting.checks.public_names import with_public_names
+from facechain.client.submitting.checks.uploadable_files import check_sizes
+from facechain.client.submitting.checks.withdrawn_models import check_planned_model
 from facechain.client.submitting.gate.candidate import Candidate
 from facechain.client.submitting.gate.checks import try_gate
 from facechain.client.submitting.outbox.seed_uses import own_secrets
@@ -131,6 +139,7 @@ def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
             skip_damaged=skip_damaged,
             register=register,
             upload=request.upload,
+            earlier=None if request.earlier is None else request.earlier.files,
             own_secrets=None if request.data_dir is None else own_secrets(request.data_dir),
         )
     if isinstance(images, Path):
@@ -151,7 +160,12 @@ def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> 
     folder = with_model(
         replace(folder, stages=stages), None if request.model is None else Model.of(request.model)
     )
-    folder = with_title(with_terms(folder, request.terms), request.title)
+    if (earlier := request.earlier) is None:
+        folder = with_terms(folder, request.terms)
+    else:  # empty terms only keep the earlier ones from being inherited
+        terms = earlier.terms if request.terms is None else None
+        folder = with_inherited(with_terms(folder, request.terms or None), title=earlier.title, terms=terms)
+    folder = with_title(folder, request.title)
     if folder.file_list is not None:
         is_withheld = request.is_private or request.unpublished or not folder.public
         check_folder_is_public(publish_folder=True, is_withheld=is_withheld)
@@ -229,6 +243,10 @@ async def plan_batch(
     folder, draft = draft_batch(outbox, folder, request)
     await check_planned_batch(client, outbox, draft, folder.records)
     await try_gate(Candidate.of_folder(client, outbox, folder, draft, request))
+    if client is not None:
+        await check_sizes(client, draft, folder.large_files)
+        if draft.author:
+            await check_planned_model(client, outbox, draft.author, draft.stages, draft.model)
     genesis = await find_genesis()
     parts = await in_thread(split, draft, folder.records, folder.phashes, genesis.params)
     delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
     from facechain.system.data_dir import DataDir
 
+    from .replaced_version import EarlierVersion
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmitRequest:
@@ -28,6 +30,8 @@ class SubmitRequest:
     title: str | None = None
     terms: str | None = None
     replaces: bytes | None = None
+    earlier: EarlierVersion | None = None
+    """The version that is replaced, once `read_version` has found it."""
     private: bool = False
     encrypt: bool = False
     unpublished: bool = False

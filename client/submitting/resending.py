@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UnreachableError
 from facechain.client.base.node_requests import NodeRefused
+from facechain.client.submitting.checks.uploadable_files import needs_programs_bytes
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
     next_sequence,
@@ -139,7 +140,7 @@ async def resume_batches(
     for batch, draft, sender in queue:
         if batch.path in failures and not await _needs_no_statement(client, batch):
             key, failure = failures[batch.path]
-            failure.is_batch_kept = outbox.has_waiting(batch)
+            failure.is_batch_kept = outbox.has_waiting(batch) and not needs_programs_bytes(batch)
             yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
             continue
         try:
@@ -206,7 +207,7 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
         if (
             batch.is_being_resent
             or not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1))
-            or (UploadResult.from_json(receipt["objects"]).needs_retry and draft.folder)
+            or (UploadResult.from_json(receipt["objects"]).needs_retry and (draft.folder or batch.paths()))
         ):
             yield batch, wanted
 

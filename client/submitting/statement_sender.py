@@ -27,7 +27,7 @@ from facechain.client.submitting.checks.withdrawn_models import (
     check_models,
     known_stages,
     named_stages,
-    renamed_stages,
+    withdrawn_twins,
 )
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import (
@@ -302,8 +302,8 @@ class StatementSender:
         )
         ids |= {item.label: item.id for item in self.progress.stages if item.id is not None}
         outbox, named = self.batch.outbox, named_stages(self.batch.draft)
-        renamed = await renamed_stages(self._client, outbox, self.batch.keys[0], stages, ids)
-        await check_models(self._client, stages, ids, named, outbox.data_dir, renamed=renamed)
+        twins = await withdrawn_twins(self._client, outbox, self.batch.keys[0], stages)
+        await check_models(self._client, stages, ids, named, outbox.data_dir, twins=twins)
         self._are_models_checked = True
 
     async def _check_not_withdrawn(self, item: StatementProgress, header: BatchHeader | None) -> None:

@@ -23,6 +23,11 @@ from facechain.client.submitting.checks.fixed_details import (
 )
 from facechain.client.submitting.checks.produced_batch_checks import check_produced_batch
 from facechain.client.submitting.checks.public_names import with_public_names
+from facechain.client.submitting.checks.uploadable_files import (
+    check_saved_files,
+    check_sizes,
+    needs_programs_bytes,
+)
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
 from facechain.client.submitting.gate.checks import pass_gate, try_gate
@@ -39,6 +44,7 @@ from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.repair_advice import command_in
 
 from .delivery import BatchDelivery, Progress
+from .inheritance import read_version
 from .likely_mistakes import (
     LikelyMistake,
     likely_mistakes,
@@ -102,12 +108,14 @@ class Submitter:
     """The kinds that `deliver` adds to those that were saved with a batch."""
     run_blocking: RunBlocking = in_thread
     """Runs the reading of the images and `ask`."""
+    must_upload: bool = False
+    """Whether a failed upload raises its error. Otherwise the caller must look for that in the receipt."""
 
     async def send(self, request: SubmitRequest) -> SubmissionReceipt:
         """Register the images of a request, and return the receipt.
 
-        1. Read and hash the images.
-        2. Pass the gate, which refuses to make anything private public.
+        1. Read and hash the images, and find the version that they replace.
+        2. Pass the gate, which refuses to make anything private public, and compare the sizes with the node's limit.
         3. Ask the author about likely mistakes.
         4. Save the draft in the outbox. From here on, an interrupted submission can be resumed.
         5. Sign each statement, save it, and send it.
@@ -118,10 +126,17 @@ class Submitter:
         A resumed batch and a marking client's batch begin at step 5, so `deliver` takes the last four steps for all
         three. It passes the gate first, unless that is done. `BatchDelivery.run` has a line for each step.
         """
-        as_read = await self.run_blocking(read_request, request, self.on_progress)  # 1
+        as_read, request = await read_version(  # 1
+            self.client,
+            self.outbox,
+            request,
+            lambda given: self.run_blocking(read_request, given, self.on_progress),
+        )
         folder, draft = await self._draft(as_read, request)
         candidate = Candidate.of_folder(self.client, self.outbox, folder, draft, request)
         has_passed = await try_gate(candidate)  # 2
+        if has_passed:
+            await check_sizes(self.client, draft, folder.large_files)
         mistakes = await likely_mistakes(self.client, self.outbox, as_read, request, candidate)  # 3
         if self.ask is not None:
             await self.run_blocking(self.ask, as_read, mistakes)
@@ -184,6 +199,9 @@ class Submitter:
                 f"the images of {folder.path} were already submitted with a different model or without one",
                 advice="a registration cannot be changed; leave out --model to get the existing receipt",
             )
+        if paths := folder.paths:
+            with suppress(FileNotFoundError):  # another submission has dropped it
+                await in_thread(batch.keep_paths, paths)
         return batch
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
@@ -219,7 +237,10 @@ class Submitter:
         try:
             return await self._deliver(batch, wait=wait, folder=folder, upload=upload, has_passed=has_passed)
         except ClientError as error:
-            error.is_batch_kept = self.outbox.has_waiting(batch)
+            needs_bytes = await in_thread(needs_programs_bytes, batch)
+            if needs_bytes and folder is not None:
+                await in_thread(_discard_if_unsigned, batch)
+            error.is_batch_kept = self.outbox.has_waiting(batch) and not needs_bytes
             raise
 
     async def _deliver(
@@ -248,8 +269,8 @@ class Submitter:
         turn_seconds = 0 if folder is None else self.timeout_seconds
         try:
             async with batch_lock(batch, timeout_seconds=turn_seconds, on_warning=warn):
-                gate = None if has_passed else partial(self._pass_gate, batch, folder, upload=upload)
-                return await self._run(delivery, batch, wait, gate)
+                check = None if has_passed else partial(self._check_saved, batch, folder, upload=upload)
+                return await self._run(delivery, batch, wait, check)
         except TitleFixedError:
             _discard(batch)  # nothing of it is signed, and it can never be sent
             raise
@@ -275,18 +296,33 @@ class Submitter:
         delivery: BatchDelivery,
         batch: OutboxBatch,
         wait: int,
-        gate: Callable[[], Awaitable[None]] | None,
+        check: Callable[[], Awaitable[None]] | None,
     ) -> SubmissionReceipt:
         try:
             await self._check_unsent(batch)
-            if gate is not None:
-                await gate()
-            return await delivery.run(wait=wait)
+            if check is not None:
+                await check()
+            delivered = await delivery.run(wait=wait)
         except ClientError as error:
             receipt = delivery.receipt
             is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
             self.on_failure(error, receipt if is_begun else None)
             raise
+        if self.must_upload and (failure := delivered.upload.failure()) is not None:
+            raise failure
+        return delivered
+
+    async def _check_saved(
+        self, batch: OutboxBatch, folder: BatchFolder | None, *, upload: bool | None
+    ) -> None:
+        """Take step 2 of `send` for a batch that was saved without it."""
+        await self._pass_gate(batch, folder, upload=upload)
+        if batch.is_signed or upload is False:
+            return
+        if folder is None:
+            await check_saved_files(self.client, self.outbox, batch)
+        else:
+            await check_sizes(self.client, await in_thread(batch.draft), folder.large_files)
 
     async def _pass_gate(
         self, batch: OutboxBatch, folder: BatchFolder | None, *, upload: bool | None
@@ -338,6 +374,14 @@ def _discard(batch: OutboxBatch) -> None:
     """Drop a batch that cannot be sent. If another submission has it by now, that one will fail and drop it too."""
     with suppress(BatchBusyError, FileNotFoundError):
         batch.drop()
+
+
+def _discard_if_unsigned(batch: OutboxBatch) -> None:
+    """Drop a draft that resuming could never sign. An encrypted one stays, so that the gate knows its images."""
+    with suppress(CheckFailedError, OSError):
+        is_begun = batch.is_signed or any(batch.path.glob("*.statement"))
+        if not is_begun and not batch.draft().is_encrypted:
+            _discard(batch)
 
 
 def _models(draft: Draft) -> set[tuple[object, ...]]:

@@ -104,6 +104,11 @@ def joined_terms(binding: str | None, stated: str | None) -> str | None:
     return f"{binding}{_ALSO_STATES}{stated}" if stated and not binding.startswith(stated) else binding
 
 
+def added_terms(terms: str) -> str | None:
+    """Return what the author added in a result of `joined_terms`, or None if it has only one part."""
+    return terms.partition(_ALSO_STATES)[2] or None
+
+
 def image_terms(of_model: str | None, generation: Mapping[str, str]) -> str | None:
     """Return the terms of use of images, given those of the model that they name and their generation stage's details.
 

@@ -259,3 +259,6 @@ LIMITS: Final[tuple[Limit, ...]] = (
     _policy("api-head", MAX_API_HEAD_BYTES, "bytes", "request line and all headers on the API's port"),
 )
 """All limits with their meanings, used by the documentation and the tests."""
+
+SMALLEST_LIMIT_BYTES: Final = 2**20
+"""Every node accepts uploaded image files up to this size. A node is asked for its own limit only if a file is larger."""

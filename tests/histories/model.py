@@ -188,7 +188,7 @@ class Chain:
         if self.is_disputed(first) and any(map(self.is_withdrawn, self._decided_before_disputes(older))):
             return True
         erased = (self.first(claim.file) for claim in older if claim.file in self.erased)
-        return any(first.author in self._with_successors(claim.author) for claim in erased)
+        return any(first.author in self.with_successors(claim.author) for claim in erased)
 
     def _decided_before_disputes(self, claims):
         """Return the disputed registrations that may once have decided: the oldest of each key."""
@@ -197,7 +197,7 @@ class Chain:
             oldest.setdefault(claim.author, claim)
         return oldest.values()
 
-    def _with_successors(self, key):
+    def with_successors(self, key):
         yield key
         while key not in self.suspect_since and (key := self.successor.get(key)):
             yield key

@@ -15,10 +15,33 @@ def submits(chain, key, *, names_model):
     if not has_role(chain, key):
         return False
     if names_model and any(
-        claim.author == key and (claim.model, None) in chain.withdrawn for claim in chain.claims
+        key in chain.with_successors(claim.author) and (claim.model, None) in chain.withdrawn
+        for claim in chain.claims
     ):
-        return None  # the outbox decides whether the batch builds on the withdrawn stage
+        return None  # the batch may name another model
     return True
+
+
+def is_barred(chain, key, image, *, is_encrypted):
+    """Return whether an erasure bars a file that `key` would be the first to register."""
+    if chain.first(image.file_hash) and not is_encrypted:
+        return False
+    erased = (
+        chain.first(claim.file) for claim in chain.of_pixels(image.pixel_hash) if claim.file in chain.erased
+    )
+    return any(claim.author == key for claim in erased)
+
+
+def takes_from_another_batch(chain, batch):
+    """Return whether erasing a batch is certain to take a file from another valid batch of the same key."""
+    own = chain.sets[batch]
+    files = {claim.file for claim in own if chain.first(claim.file).author == claim.author}
+    others = (claim for claim in chain.claims if claim.author == own[0].author and claim not in own)
+    return any(
+        claim.file in files
+        and not (chain.is_withheld(claim.file) or chain.is_withdrawn(claim) or claim in chain.dropped)
+        for claim in others
+    )
 
 
 def withdraws_images(chain, key, images):

@@ -10,50 +10,55 @@ A node reports an erasure only once it is in a block. Until then, the outbox kno
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.responses import Fields
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
-from facechain.consensus.withhold_or_erase_requests import Erasure, FileState, Publication
+from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.media.files.image_finder import join_names
 
 if TYPE_CHECKING:
     from facechain.client.base.listing_responses import ImageStatus
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.gate.candidate import Candidate
     from facechain.client.submitting.outbox.store import Draft, Outbox
+    from facechain.consensus.image_records import Records
 
 SINGLE_LOOK_UPS_MAX: Final = 256
 """Most images whose registrations are asked for one by one. For more, listing their batches takes fewer requests."""
-_ANOTHER_KEY: Final = "another key that has the submitter role and is not a successor of the original key"
+ANOTHER_KEY: Final = "another key that has the submitter role and is not a successor of the original key"
 
 
-class _ErasedFile(NamedTuple):
+class ErasedFile(NamedTuple):
     pixel_hash: bytes
     author: bytes | None
     """The key that registered the file first."""
 
 
-async def erased_pixel_warnings(
-    client: NodeApi, outbox: Outbox, folder: BatchFolder, draft: Draft, candidate: Candidate | None = None
-) -> list[str]:
-    """Return a warning about the files that are erased, and one about those that have an erased file's pixels.
+class ErasedImages(NamedTuple):
+    """The names of a batch's images that no node would serve."""
 
-    A dry run may not know its key. The second warning then covers the erased files of every key.
-    The gate's `candidate` may already have the node's answer about the pixels.
+    files: Sequence[str] = ()
+    """Those whose very files are erased. Registering them again does no harm."""
+    copies: Sequence[str] = ()
+    """New files with the pixels of erased ones. They would count as erased from the moment of their registration."""
+
+
+async def find_erased(
+    client: NodeApi,
+    draft: Draft,
+    records: Records,
+    *,
+    found: Sequence[ImageStatus],
+    waiting: Mapping[bytes, ErasedFile],
+    describe: Callable[[int], str],
+) -> ErasedImages:
+    """Find the images that an erasure covers. If a dry run does not know its key, every key's erasures count.
+
+    `found` has the status of each record's pixels, and `waiting` the `unconfirmed_erasures` from just before that.
     """
-    if not (draft.publication is Publication.PUBLISHED or draft.is_encrypted):
-        return []
-    # In this order, an erasure that is mined between the two requests is still seen.
-    waiting = await _unconfirmed_erasures(client, outbox)
-    if waiting or candidate is None:
-        found = await client.find(list(folder.records.pixel_hashes()))
-    else:
-        found = tuple(await candidate.statuses(client))[: len(folder.records)]
     waiting_pixels = {file.pixel_hash for file in waiting.values()}
     suspects = {
         index: image
@@ -62,41 +67,44 @@ async def erased_pixel_warnings(
     }
     erased: list[str] = []
     if suspects and not draft.is_encrypted:  # encrypted files are new, whatever their images are
-        files = await client.find([folder.records[index].file_hash for index in suspects])
+        files = await client.find([records[index].file_hash for index in suspects])
         for index, file in zip(list(suspects), files, strict=True):
             if file.file_state is FileState.ERASED or file.hash in waiting:
-                erased.append(folder.describe(folder.names[index]))
+                erased.append(describe(index))
             if file.file_state is not None or file.hash in waiting:  # its first registration decides
                 del suspects[index]
-    copies: list[str] = []
-    if suspects:
-        barring = [*waiting.values(), *await _erased_files(client, list(suspects.values()))]
-        if draft.author:
-            keys = {draft.author, *await predecessors(client, draft.author)}
-            barring = [file for file in barring if file.author in keys]
-        barred = {file.pixel_hash for file in barring}
-        copies = [folder.describe(folder.names[at]) for at, image in suspects.items() if image.hash in barred]
-    return _warnings(erased, copies, "this key" if draft.author else "the key that registered those files")
+    if not suspects:
+        return ErasedImages(files=erased)
+    barring = [*waiting.values(), *await _erased_files(client, list(suspects.values()))]
+    if draft.author:
+        keys = {draft.author, *await predecessors(client, draft.author)}
+        barring = [file for file in barring if file.author in keys]
+    barred = {file.pixel_hash for file in barring}
+    return ErasedImages(erased, [describe(at) for at, image in suspects.items() if image.hash in barred])
 
 
-def _warnings(erased: Sequence[str], copies: Sequence[str], key: str) -> list[str]:
+def barred_reason(copies: Sequence[str], key: str) -> str:
+    return (
+        f"these images have the same pixels as erased files, and {key} can never publish those pixels "
+        f"again: {join_names(copies)}"
+    )
+
+
+def erased_warnings(found: ErasedImages, *, is_key_known: bool) -> list[str]:
+    """Return a warning about the files that are erased, and one about their copies if the gate cannot judge those."""
     warnings = []
-    if erased:
+    if found.files:
         warnings.append(
             "these files count as erased, so no node will serve them, whichever key registers them: "
-            f"{join_names(erased)}. Leave these files out. If they were erased only because of their metadata, "
-            f"save them as new files without the metadata and submit those with {_ANOTHER_KEY}"
+            f"{join_names(found.files)}. Leave these files out. If they were erased only because of their metadata, "
+            f"save them as new files without the metadata and submit those with {ANOTHER_KEY}"
         )
-    if copies:
-        warnings.append(
-            f"these images have the same pixels as erased files, and {key} can never publish those pixels "
-            f"again: {join_names(copies)}. Leave these images out. If the files were erased only because of their "
-            f"metadata, submit these images with {_ANOTHER_KEY}"
-        )
+    if found.copies and not is_key_known:
+        warnings.append(barred_reason(found.copies, "the key that registered those files"))
     return warnings
 
 
-async def _unconfirmed_erasures(client: NodeApi, outbox: Outbox) -> dict[bytes, _ErasedFile]:
+async def unconfirmed_erasures(client: NodeApi, outbox: Outbox) -> dict[bytes, ErasedFile]:
     """Return by hash the files that will be erased when the node mines the requests that were sent from here."""
     decisions = SentDecisions(outbox.root, (await client.status()).network_id)
     named = defaultdict[bytes, set[int | None]](set)
@@ -113,17 +121,17 @@ async def _unconfirmed_erasures(client: NodeApi, outbox: Outbox) -> dict[bytes, 
         files = await client.find([record.file_hash for record in covered]) if covered else ()
         for record, file in zip(covered, files, strict=True):
             if file.file_author in {None, author}:  # nodes ignore the erasure of another key's file
-                erased[record.file_hash] = _ErasedFile(record.pixel_hash, author)
+                erased[record.file_hash] = ErasedFile(record.pixel_hash, author)
     return erased
 
 
-async def _erased_files(client: NodeApi, images: Sequence[ImageStatus]) -> list[_ErasedFile]:
+async def _erased_files(client: NodeApi, images: Sequence[ImageStatus]) -> list[ErasedFile]:
     """Return the erased files that have the pixels of these images."""
     statuses = [(image.hash, image) for image in images]  # each describes only the oldest file
     if pixels_of := await _files_with_pixels(client, [image for image in images if image.claims > 1]):
         statuses += ((pixels_of[file.hash], file) for file in await client.find(list(pixels_of)))
     return [
-        _ErasedFile(pixels, file.file_author)
+        ErasedFile(pixels, file.file_author)
         for pixels, file in statuses
         if file.file_state is FileState.ERASED
     ]

@@ -6,9 +6,10 @@ by the hash of the data or of the weights. This guards against the author's mist
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import NotFoundError
@@ -34,46 +35,39 @@ class EarlierStage:
     stage_type: StageType
     name: str
     is_renamed: bool
-    """False for a model that keeps its name, but needs a new stage because its data has one."""
     is_withdrawn: bool
 
     @property
     def warning(self) -> str:
-        registered = (
+        return (
             f'this key has already registered {STAGE_NAMES[self.stage_type.label]} as "{self.name}" (stage '
-            f"{self.id.hex()})"
+            f"{self.id.hex()}). That name stays public, and a withdrawal must name both that stage and the new one"
         )
-        if self.is_withdrawn:
-            return f"{registered}, and that stage is withdrawn. The withdrawal would not cover the new name"
-        return f"{registered}. That name stays public, and a withdrawal must name both that stage and the new one"
 
 
 async def earlier_stages(
-    client: NodeApi, author: bytes, stages: Sequence[StageDraft], known: Mapping[str, bytes]
+    client: NodeApi, authors: Sequence[bytes], stages: Sequence[StageDraft]
 ) -> list[EarlierStage]:
-    """Return the stages of `author` that `stages` would register again because of a new name.
-
-    `known` has the labels of those `stages` that would be reused as they are.
-    """
+    """Return the stages of `authors` that have the same data or weights as one of `stages`."""
     found: list[EarlierStage] = []
-    for stage in stages:
-        if stage.label in known or stage.stage_type.label not in STAGE_NAMES or stage.artifact == ZERO_HASH:
-            continue
-        inputs = [known[label].hex() if label in known else label for label in stage.inputs]
+    for author, stage in product(authors, filter(has_known_hash, stages)):
         async for entry, earlier in _with_same_artifact(client, author, stage):
             name, kind = earlier.text("name"), (earlier.content.get("details") or {}).get(NAME_KIND)
-            is_renamed = (name, kind) != (stage.name, dict(stage.details).get(NAME_KIND))
-            if is_renamed or inputs != earlier.content.get("inputs"):
-                found.append(
-                    EarlierStage(
-                        id=entry.hash("id"),
-                        stage_type=stage.stage_type,
-                        name=name,
-                        is_renamed=is_renamed,
-                        is_withdrawn=entry.optional_text("result") == Result.WITHDRAWN.value,
-                    )
+            found.append(
+                EarlierStage(
+                    id=entry.hash("id"),
+                    stage_type=stage.stage_type,
+                    name=name,
+                    is_renamed=(name, kind) != (stage.name, dict(stage.details).get(NAME_KIND)),
+                    is_withdrawn=entry.optional_text("result") == Result.WITHDRAWN.value,
                 )
+            )
     return found
+
+
+def has_known_hash(stage: StageDraft) -> bool:
+    """Return whether a stage describes weights or training data, and states their hash."""
+    return stage.stage_type.label in STAGE_NAMES and stage.artifact != ZERO_HASH
 
 
 async def _with_same_artifact(

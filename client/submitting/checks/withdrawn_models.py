@@ -1,8 +1,9 @@
 """Refuses to register images under a model or training data that was withdrawn.
 
 The outbox remembers the stages that a key has signed, and later batches name them again. If such a stage is
-withdrawn, so is every image that names it, from its first moment and for good. The check guards against the
-author's mistake, and therefore takes the node's word.
+withdrawn, so is every image that names it, from its first moment and for good. A new stage for the same weights or
+data would get past the withdrawal, so it is refused too. The check guards against the author's mistake, and therefore
+takes the node's word.
 """
 
 from __future__ import annotations
@@ -12,16 +13,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.responses import Fields
 from facechain.client.batch.provenance_stages import is_statement_id
+from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.store import drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.steps import Command, Step, joined
-from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.enums_and_permissions import Kind
 
-from .renamed_stages import STAGE_NAMES, earlier_stages
+from .renamed_stages import STAGE_NAMES, earlier_stages, has_known_hash
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -57,17 +60,24 @@ def known_stages(
     return ids
 
 
-async def renamed_stages(
-    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], ids: Mapping[str, bytes]
-) -> list[bytes]:
-    """Return the ids under which `author` registered the same data with another name, and the model trained on it.
+async def withdrawn_twins(
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft]
+) -> list[Fields]:
+    """Return the withdrawn stages of `author` and its predecessors that cover the weights or the data of `stages`.
 
-    A model that gets another name counts as another model, as does another version. A stage that the author has dropped
-    from the outbox is left out too, since that is the way to register it afresh.
+    Their names do not matter. A stage that the author has dropped from the outbox is left out, since that is the way
+    to register it afresh.
     """
-    earlier = await earlier_stages(client, author, stages, ids)
-    same = (stage for stage in earlier if stage.stage_type is StageType.DATASET or not stage.is_renamed)
-    return [stage.id for stage in same if outbox.knows_stage(stage.id)]
+    if not any(map(has_known_hash, stages)):
+        return []
+    found: list[Fields] = []
+    for twin in await earlier_stages(client, [author, *await predecessors(client, author)], stages):
+        if twin.is_withdrawn and (provenance := await _fetch_provenance(client, twin.id)) is not None:
+            found += _withdrawn_steps(provenance)
+    found = [step for step in found if not await in_thread(outbox.is_stage_dropped, step.hash("id"))]
+    for step in found:
+        await in_thread(outbox.note_stage, step.hash("id"))
+    return found
 
 
 async def check_models(
@@ -77,12 +87,12 @@ async def check_models(
     named: Iterable[str],
     data_dir: Path | None = None,
     *,
-    renamed: Iterable[bytes] = (),
+    twins: Iterable[Fields] = (),
 ) -> None:
     """Raise `ModelWithdrawnError` if an audit would report images that name these stages as withdrawn.
 
     `named` has labels of `stages`, or ids. `ids` gives the id of each of `stages` that would be reused.
-    `renamed` is the result of `renamed_stages`. The advised commands name `data_dir`.
+    `twins` is the result of `withdrawn_twins`. The advised commands name `data_dir`.
     """
     inputs = {stage.label: stage.inputs for stage in stages}
     waiting, seen = list(named), set[str]()
@@ -96,12 +106,9 @@ async def check_models(
             waiting += inputs.get(name, ())
         else:
             withdrawn |= {step.hash("id"): step for step in _withdrawn_steps(provenance)}
-    own = set(ids.values())
-    for earlier in renamed:
-        if (provenance := await _fetch_provenance(client, earlier)) is not None:
-            steps = _withdrawn_steps(provenance)  # those that it builds on are judged by themselves
-            withdrawn.update((earlier, step) for step in steps if step.hash("id") == earlier)
-            own.add(earlier)
+    same = {step.hash("id"): step for step in twins}
+    withdrawn |= same
+    own = {*ids.values(), *same}
     if withdrawn:
         reasons = [await _describe(client, step) for step in withdrawn.values()]
         raise ModelWithdrawnError(
@@ -122,8 +129,8 @@ async def check_planned_model(
         return
     try:
         ids = known_stages(outbox, (await client.status()).network_id, author, stages)
-        renamed = await renamed_stages(client, outbox, author, stages, ids)
-        await check_models(client, stages, ids, [model], outbox.data_dir, renamed=renamed)
+        twins = await withdrawn_twins(client, outbox, author, stages)
+        await check_models(client, stages, ids, [model], outbox.data_dir, twins=twins)
     except ModelWithdrawnError:
         raise
     except ClientError:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -15,6 +15,12 @@ from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.batch.open_folder_or_archive import open_source
 from facechain.client.batch.private_content import PrivateContent, search_files
+from facechain.client.submitting.checks.erased_pixels import (
+    ErasedFile,
+    ErasedImages,
+    find_erased,
+    unconfirmed_erasures,
+)
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
@@ -58,7 +64,10 @@ class Candidate:
     """The paths of the images inside the draft's folder or archive."""
     places: Sequence[Path] = ()
     """The folders that the images are in."""
+    _waiting: Mapping[bytes, ErasedFile] = field(default_factory=dict, init=False)
+    """The files whose erasure was still in no block just before `statuses` asked the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
+    _erasures: ErasedImages | None = field(default=None, init=False)
 
     @classmethod
     def of_folder(
@@ -169,8 +178,22 @@ class Candidate:
     async def statuses(self, client: NodeApi) -> Sequence[ImageStatus]:
         """Return what the node knows about each of `pixel_hashes`. It is asked only once."""
         if self._statuses is None:
+            # In this order, an erasure that is mined between the two requests is still seen.
+            self._waiting = await unconfirmed_erasures(client, self.outboxes[0])
             self._statuses = await _look_up(client, self.pixel_hashes)
         return self._statuses
+
+    async def erasures(self) -> ErasedImages:
+        """Return the images that an earlier erasure covers. The node is asked only once."""
+        client, draft = self.client, self.draft
+        if client is None or not (draft.publication is Publication.PUBLISHED or draft.is_encrypted):
+            return ErasedImages()
+        if self._erasures is None:
+            found = (await self.statuses(client))[: len(self.records)]
+            self._erasures = await find_erased(
+                client, draft, self.records, found=found, waiting=self._waiting, describe=self.describe
+            )
+        return self._erasures
 
 
 async def _look_up(client: NodeApi, hashes: Sequence[bytes]) -> list[ImageStatus]:

@@ -13,6 +13,7 @@ from typing import Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.batch.private_content import REAL_FACES, SHEETS
+from facechain.client.submitting.checks.erased_pixels import ANOTHER_KEY, barred_reason
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.disclosure import Disclosure
 from facechain.media.files.file_origin import real_faces_reason
@@ -20,8 +21,9 @@ from facechain.media.files.image_finder import join_names
 from facechain.system.command_lines import join_words
 
 from .candidate import Candidate
+from .earlier_version import check_version
 from .guessable_seeds import check_seed
-from .refusal import DisclosureRefusedError, Refusal
+from .refusal import DisclosureRefusedError, PixelsErasedError, Refusal
 from .training_faces import check_measurements, check_unfiltered
 from .withheld_pixels import check_withheld
 
@@ -72,6 +74,10 @@ def _in_metadata(batch: Candidate, kinds: Collection[str], removal: str) -> Refu
     )
 
 
+async def _check_more_public(batch: Candidate) -> Refusal | None:
+    return await check_withheld(batch) or await check_version(batch)
+
+
 CHECKS: Final[Mapping[Disclosure, Callable[[Candidate], Awaitable[Refusal | None]]]] = {
     Disclosure.CROPS: _check_crops,
     Disclosure.PROMPTS: _check_prompts,
@@ -79,7 +85,7 @@ CHECKS: Final[Mapping[Disclosure, Callable[[Candidate], Awaitable[Refusal | None
     Disclosure.UNFILTERED: check_unfiltered,
     Disclosure.MEASUREMENTS: check_measurements,
     Disclosure.SEED: check_seed,
-    Disclosure.WITHHELD: check_withheld,
+    Disclosure.WITHHELD: _check_more_public,
 }
 """The checks in their order. Those that ask the node come last. `BatchUpload` applies `Disclosure.PREVIEWS`."""
 
@@ -110,6 +116,20 @@ async def pass_gate(batch: Candidate) -> None:
             break
     if refusals:
         raise DisclosureRefusedError.of(list(refusals.values()), refusals, batch.draft.disclose)
+    await _refuse_erased_pixels(batch)
+
+
+async def _refuse_erased_pixels(batch: Candidate) -> None:
+    """Refuse files that this signature would bar from every node. Nothing can allow that."""
+    own = batch.draft
+    if not own.author or not (copies := (await batch.erasures()).copies):
+        return
+    for saved, draft in await in_thread(lambda: batch.earlier):
+        is_same = (draft.author, draft.manifest_hash) == (own.author, own.manifest_hash)
+        if is_same and draft.is_encrypted == own.is_encrypted and saved.is_signed:
+            return
+    step = f"leave these images out. If the files were erased only because of their metadata, submit the images with {ANOTHER_KEY}"
+    raise PixelsErasedError.of([Refusal(reason=barred_reason(copies, "this key"), safer_step=step)])
 
 
 async def try_gate(batch: Candidate) -> bool:

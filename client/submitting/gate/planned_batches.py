@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from facechain.client.base.errors import ClientError
+from facechain.client.base.errors import ClientError, UnreachableError
+from facechain.client.submitting.replaced_version import find_earlier
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.disclosure import Disclosure
 
 from .checks import crops_refusal
+from .earlier_version import version_refusal
 from .guessable_seeds import PUBLIC, TYPED, is_seed_public, seed_refusal
 from .refusal import DisclosureRefusedError, Refusal
 from .training_faces import unfiltered_refusal
@@ -18,6 +22,23 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.outbox.store import Outbox
     from facechain.media.files.generator_verdict import GeneratorVerdict
+
+
+async def check_planned_version(
+    client: NodeApi, *, outbox: Outbox, replaces: bytes, is_public: bool, disclose: Collection[str]
+) -> None:
+    """Refuse a planned batch that would replace a published folder, or be more public than its predecessor."""
+    try:
+        earlier = await find_earlier(client, outbox, replaces)
+    except UnreachableError:  # the submission asks again
+        return
+    earlier.check_form(is_folder=False)
+    if not is_public or Disclosure.WITHHELD in disclose:
+        return
+    if refusal := await version_refusal(client, earlier, Publication.PUBLISHED, publishes_files=False):
+        if refusal.safer_option == "--unpublished":  # a produced batch cannot be that
+            refusal = replace(refusal, safer_option="--private")
+        raise DisclosureRefusedError.of([refusal], [Disclosure.WITHHELD], disclose)
 
 
 async def check_planned(

@@ -28,7 +28,9 @@ class Refusal:
 
 def _in_python(options: Mapping[str, str | None]) -> str:
     arguments = (
-        f"{name.removeprefix('--')}={True if value is None else value.split(',')}"
+        "upload=False"
+        if name == "--no-objects"
+        else f"{name.removeprefix('--')}={True if value is None else value.split(',')}"
         for name, value in options.items()
     )
     return f"pass {', '.join(arguments)}"
@@ -63,7 +65,10 @@ class DisclosureRefusedError(RefusedError):
     def ways_forward(self, spell: Spelling, *, first: str | None = None) -> Plan:
         """Return the steps that the author can take, the safest first. `first` replaces the safer ones."""
         options = {item.safer_option for item in self._refusals}
-        option = next((name for name in ("--encrypt", "--private", "--unpublished") if name in options), None)
+        option = next(
+            (name for name in ("--encrypt", "--private", "--unpublished", "--no-objects") if name in options),
+            None,
+        )
         safer = None if option is None or None in options else spell({option: None})
         steps = [
             safer and Step("to keep the files from the public, ", safer),
@@ -76,6 +81,12 @@ class DisclosureRefusedError(RefusedError):
             if override
             else None,
         )
+
+
+class PixelsErasedError(DisclosureRefusedError):
+    """A batch has new files with the pixels of erased ones. Signing it would bar those files for every key."""
+
+    code: str = "pixels-erased"
 
 
 class NotConfirmedError(RefusedError):

@@ -11,6 +11,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/records.bin    each image's pixel hash and file hash
     outbox/groups/NAME/looks.bin      the perceptual hashes, for public batches
     outbox/groups/NAME/file-list      the file list, for a folder that is published as it is
+    outbox/groups/NAME/paths-1.json   where the images are, if a program passed a list of paths
     outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
     outbox/groups/NAME/receipt.json   the latest receipt
     outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal;
@@ -19,6 +20,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/archive/                   batches that a producer has deleted, and marked images (see `archive`)
     outbox/decisions/                 withdrawals, erasures and role changes (see `sent_decisions`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage
+    outbox/dropped-stages-1/ID        exists if the author has dropped this stage, to use its weights or data again
     outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
 """
 
@@ -72,6 +74,7 @@ NAME_BYTES: Final = 16
 HASH_BYTES: Final = 32
 _HASH_FILES: Final = ("records.bin", "looks.bin")
 """The files of a batch that can be computed again from its images."""
+_PATHS_FILE: Final = "paths-1.json"
 RESUME_COMMAND: Final = Command("facechain submit --resume")
 _HEX_FIELDS: Final = MappingProxyType(
     {"author": False, "manifest_hash": False, "network": True, "seed": True, "seed_commitment": True}
@@ -154,6 +157,11 @@ class Draft:
         but no files. `private` means only the exact hashes.
         """
         return Publication.of(public=self.public, model_details=self._details(self.model))
+
+    @property
+    def uploads_files(self) -> bool:
+        """Whether the image files are to go to the node, as they are or encrypted."""
+        return self.with_objects and (self.publication is Publication.PUBLISHED or self.is_encrypted)
 
     @property
     def labels_digest(self) -> str | None:
@@ -508,14 +516,24 @@ class Outbox:
                         path: batch.statement(path.stem) for path in batch.path.glob("stage-*.statement")
                     }
                     files += (path for path, stage in signed.items() if stage and stage.id == statement)
+        if files:
+            write_durably(self._dropped_path(statement), b"")
         for path in files:
             path.unlink(missing_ok=True)
             sync_folder(path.parent)
         return bool(files)
 
-    def knows_stage(self, statement: bytes) -> bool:
-        """Return whether later batches would name the stage with this id, because nobody has dropped it."""
-        return bool(self._stage_files(statement))
+    def note_stage(self, statement: bytes) -> None:
+        """Remember a withdrawn stage that was signed elsewhere, so that `forget_stage` accepts its id."""
+        if not self._stage_files(statement):
+            self.keep_stage(b"", b"", statement, statement)
+
+    def is_stage_dropped(self, statement: bytes) -> bool:
+        """Return whether `forget_stage` has allowed this stage's weights or data to be registered again."""
+        return self._dropped_path(statement).exists()
+
+    def _dropped_path(self, statement: bytes) -> Path:
+        return shared_outbox(self.root) / "dropped-stages-1" / statement.hex()
 
     def _stage_files(self, statement: bytes) -> list[Path]:
         found = []
@@ -671,6 +689,17 @@ class OutboxBatch:
         except FileNotFoundError:
             return ()
         return tuple(packed[start : start + HASH_BYTES] for start in range(0, len(packed), HASH_BYTES))
+
+    def keep_paths(self, paths: Sequence[Path]) -> None:
+        """Save where the images of a program's list are, so that resuming can upload them."""
+        content = _encode({"paths": [str(path.absolute()) for path in paths]})
+        write_file(self.path / _PATHS_FILE, content, mode=0o600)
+
+    def paths(self) -> list[Path]:
+        """Return what `keep_paths` has saved. The list is empty for any other batch, or if that file is damaged."""
+        with suppress(CheckFailedError, KeyError, TypeError):
+            return [Path(path) for path in (_decode(self.path / _PATHS_FILE) or {})["paths"]]
+        return []
 
     def file_list(self) -> bytes | None:
         """Return the batch's file list, or None if it has none, or if this copy is missing or damaged."""

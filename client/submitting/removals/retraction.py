@@ -102,9 +102,10 @@ async def plan_retractions(
     parts = parts or (target.digest,)
     targets: list[tuple[bytes, int | None]] = [(item.batch, item.record) for item in chosen]
     targets = targets or [(part, record) for part in parts]
-    payloads = [
-        await draft_retraction(client, outbox, part, record=at, reason=reason) for part, at in targets
-    ]
+    for part, at in targets:
+        await draft_retraction(client, outbox, part, record=at, reason=reason)
+    targets = await guard.narrow(client, "withdraw", targets, keep_attached=keep_attached)
+    payloads = [Retract(target=part, record=at, reason=reason) for part, at in targets]
     still_valid = (
         _deciding_batches(left) if chosen else await valid_elsewhere(client, parts, record, guard.on_warning)
     )
@@ -115,7 +116,7 @@ async def plan_retractions(
         )
     elif still_valid and not chosen:
         guard.on_warning(_describe_still_valid(still_valid))
-    await guard.check(client, "withdraw", targets, is_image=bool(chosen), keep_attached=keep_attached)
+    await guard.check(client, "withdraw", targets, keep_attached=keep_attached)
     await warn_of_lost_links(client, outbox, key, guard.on_warning)
     disputed = _warn_of_disputed(chosen, guard)
     return RetractionPlan(
@@ -179,7 +180,8 @@ async def plan_image_retractions(
         guard.on_warning(f"some images were skipped because {reasons}")
     targets = [(item.batch, item.record) for item in chosen]
     await draft_retraction(client, outbox, targets[0][0], record=targets[0][1], reason=reason)
-    await guard.check(client, "withdraw", targets, is_image=True, keep_attached=keep_attached)
+    await guard.narrow(client, "withdraw", targets)
+    await guard.check(client, "withdraw", targets, keep_attached=keep_attached)
     await warn_of_lost_links(client, outbox, key, guard.on_warning)
     payloads = [Retract(target=part, record=record, reason=reason) for part, record in targets]
     valid, disputed = _deciding_batches(left), _warn_of_disputed(list(chosen), guard)

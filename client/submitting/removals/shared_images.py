@@ -1,4 +1,4 @@
-"""Warns an author when a withdrawal or an erasure affects images that other batches share.
+"""Keeps a withdrawal or an erasure from taking images out of other batches by accident.
 
 A withdrawn or erased image is removed from all these batches. The checks only guard against the author's own
 mistakes, so the node's answers are not verified.
@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal, Self
 
-from facechain.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
-from facechain.client.submitting.batch_parts import registered_records
+from facechain.client.submitting.batch_parts import all_parts, registered_records
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.title import safe_title
 from facechain.media.files.image_finder import join_names
 
@@ -34,57 +35,86 @@ PIXELS_BARRED: Final = (
 )
 
 Action = Literal["withdraw", "erase"]
+Target = tuple[bytes, int | None]
+"""A part's id and a position in that part. The position None means the whole part."""
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LossGuard:
-    """Names the author's other batches that a withdrawal or an erasure takes images from."""
+    """Refuses to remove a batch whose images the author's other batches use, and asks before removing such an image."""
 
     force: bool = False
-    """Whether to proceed even if the target was replaced by a newer version."""
+    """Whether to go on even if other batches lose images."""
+    keep_shared: bool = False
+    """Whether a batch stands for only those of its images that no other batch uses."""
     on_warning: Callable[[str], object] = _log.warning
-    before_loss: Callable[[bool], object] | None = None
-    """Asks the author after the warnings, if other batches would lose images. Without it, only `force` goes on.
+    before_loss: Callable[[], object] | None = None
+    """Asks the author after the warnings, if other batches would lose a named image. Without it, only `force` goes on.
 
-    Its argument says whether the target is a single image. If it raises an error, nothing is signed.
+    If it raises an error, nothing is signed.
     """
+    ways_forward: str = (
+        "to remove only the images that no other batch uses, pass `keep_shared=True`; to remove the shared images "
+        "from every batch too, pass `force=True`"
+    )
+    """The advice with which a batch is refused."""
+
+    def __post_init__(self) -> None:
+        if self.force and self.keep_shared:
+            raise UsageError("--force removes the shared images, so it cannot be used with --keep-shared")
 
     @classmethod
-    def for_program(cls, *, force: bool, yes: bool) -> Self:
+    def for_program(cls, *, force: bool, yes: bool, keep_shared: bool) -> Self:
         """Return the guard for a caller that cannot be asked, and so answers in advance."""
-        return cls(force=force).without_question() if yes else cls(force=force)
+        guard = cls(force=force, keep_shared=keep_shared)
+        return guard.without_question() if yes else guard
 
     def without_question(self) -> Self:
         """Return a guard that warns and refuses like this one, but takes the answer to its question as yes."""
-        return replace(self, before_loss=lambda _is_image: None)
+        return replace(self, before_loss=lambda: None)
+
+    async def narrow(
+        self, client: NodeApi, action: Action, targets: Sequence[Target], *, keep_attached: bool = False
+    ) -> list[Target]:
+        """Return the targets as they are, or with `keep_shared` only the images that no other batch would lose.
+
+        Raises:
+            UsageError: `keep_shared` is set, but the targets are single images.
+            RefusedError: no such image is left, or the node cannot name them yet.
+        """
+        if not self.keep_shared:
+            return list(targets)
+        if _are_images(targets):
+            raise UsageError("--keep-shared can only be used with a whole batch")
+        losses, _ = await _losses(client, action, targets)
+        if not losses and (keep_attached or not await _attached_losses(client, action, targets)):
+            return list(targets)
+        shared, left = await _pixels_of(client, losses), list[Target]()
+        for part, record in targets:
+            found = await _unshared(client, action, part, shared, keep_attached=keep_attached)
+            left += ((part, at) for at in found if record in {None, at})
+        if not left:
+            raise RefusedError(f"nothing is left to {action}, because other batches use all remaining images")
+        return left
 
     async def check(
-        self,
-        client: NodeApi,
-        action: Action,
-        targets: Sequence[tuple[bytes, int | None]],
-        *,
-        is_image: bool,
-        keep_attached: bool = False,
+        self, client: NodeApi, action: Action, targets: Sequence[Target], *, keep_attached: bool = False
     ) -> list[str]:
         """Warn about the other batches that would lose images, through `on_warning`, and return the warnings.
 
-        Each target is a part's id and a position in that part. The position None means the whole part.
+        Someone who names an image means to remove it from every batch, so a yes is enough. A batch needs `force`.
 
-        `is_image` means that the user named an image, not a batch. Such a request is meant to remove the
-        image from every version, so a yes is enough.
-
-        Batches that have the files as attachments get a warning too, unless the withdrawal lets them keep the
+        Batches that have the files as attachments count too, unless the withdrawal lets them keep the
         files (`keep_attached`). Before an erasure, `on_warning` also learns what that means for the pixels.
 
         Raises:
-            RefusedError: other batches would lose images, and the target is a replaced version or nobody agreed.
+            RefusedError: other batches would lose images, and the author has not allowed that.
         """
+        is_image = _are_images(targets)
         try:
-            warnings, is_replaced = await _consequences(client, action, targets, is_image=is_image)
-            has_losses = bool(warnings)
+            warnings = await _consequences(client, action, targets)
         except ClientError as error:  # for example, the node is still indexing its chain
             if not (is_image or self.force):
                 error.advice = (
@@ -92,54 +122,81 @@ class LossGuard:
                 )
                 raise
             warnings = [f"cannot tell whether other batches would lose images: {error.message}"]
-            is_replaced = has_losses = False
+            has_losses = False
+        else:
+            has_losses = bool(warnings)
         further = [] if keep_attached else await _attached_losses(client, action, targets)
         warnings += further
-        if is_replaced and not (is_image or self.force):
-            raise RefusedError(
-                f"this batch was replaced by a newer version, and other batches need its images: {'; '.join(warnings)}",
-                advice=f"leave the batch as it is, since its link points readers to the newer version. To {action} "
-                f"only some images, specify their files. To {action} the batch anyway, add --force",
-            )
+        needs_consent = (has_losses or bool(further)) and not self.force
+        reason = f"nothing was signed, because {'; '.join(warnings)}"
+        if needs_consent and not is_image:
+            raise RefusedError(reason, advice=self.ways_forward)
         for warning in warnings:
             self.on_warning(warning)
         if action == "erase":
             self.on_warning(PIXELS_BARRED)
-        if not (has_losses or further):
-            return warnings
-        if self.before_loss is not None:
-            self.before_loss(is_image or any(record is not None for _, record in targets))
-        elif not self.force:
-            raise RefusedError(
-                f"nothing was signed, because {'; '.join(warnings)}",
-                advice="to go on anyway, pass `yes=True`",
-            )
+        if needs_consent:
+            if self.before_loss is None:
+                raise RefusedError(reason, advice="to go on anyway, pass `yes=True`")
+            self.before_loss()
         return warnings
 
 
 DEFAULT_GUARD: Final = LossGuard()
 
 
-async def _consequences(
-    client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]], *, is_image: bool
-) -> tuple[list[str], bool]:
-    """Return the warnings, and whether they are about a replaced version."""
+def _are_images(targets: Sequence[Target]) -> bool:
+    return all(record is not None for _, record in targets)
+
+
+async def _consequences(client: NodeApi, action: Action, targets: Sequence[Target]) -> list[str]:
+    """Name the author's other batches that register the targets' images, and would lose them."""
     losses, is_pruned = await _losses(client, action, targets)
     warnings = _sentences(losses)
-    is_replaced = any(loss.content.get("waits_to_replace") for loss in losses)
-    if (losses or is_pruned) and not is_image:
+    if is_pruned and not _are_images(targets):
         with suppress(NotFoundError):
-            is_replaced |= (await versions_of(client, targets[0][0])).flag("replaced")
-    if is_pruned and is_replaced:
-        warnings.append(
-            "the node has pruned this batch, and cannot tell which images the newer version shares"
+            versions = await versions_of(client, targets[0][0])
+            # A withdrawal takes nothing from an earlier version, because the oldest registration decides.
+            if versions.flag("replaced") or (action == "erase" and versions.objects("earlier")):
+                warnings.append(
+                    "the node has pruned this batch, and cannot tell which images its other versions share"
+                )
+    return warnings
+
+
+async def _pixels_of(client: NodeApi, losses: Sequence[Fields]) -> set[bytes]:
+    """Return the pixel hashes of all images in the batches that `losses` name."""
+    if any("waits_to_replace" in loss.content for loss in losses):
+        raise RefusedError(
+            "another batch with these images is not in a block yet", advice="try again after the next block"
         )
-    return warnings, is_replaced
+    pixels: set[bytes] = set()
+    for batch in {loss.hash("id") for loss in losses}:
+        for part in await all_parts(client, batch) or (batch,):
+            pixels.update((await registered_records(client, part)).pixel_hashes())
+    return pixels
 
 
-async def _losses(
-    client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]]
-) -> tuple[list[Fields], bool]:
+async def _unshared(
+    client: NodeApi, action: Action, part: bytes, shared: Container[bytes], *, keep_attached: bool
+) -> list[int]:
+    """Return the positions of those images of a part that are still there, and that no other batch has or attaches."""
+    records, removed = await registered_records(client, part), await removed_images(client, part)
+    author = Fields.of("statement", (await client.statement(part)).content).optional_hash("author")
+    files, found = await client.find(list(records.file_hashes())), []
+    for at, (record, file) in enumerate(zip(records, files, strict=True)):
+        if record.pixel_hash in shared or (file.attached_by and not keep_attached):
+            continue
+        if action == "withdraw":
+            is_due = at not in removed.withdrawn
+        else:  # nodes ignore the erasure of a file that another key registered first
+            is_due = file.file_state is not FileState.ERASED and file.file_author in {None, author}
+        if is_due:
+            found.append(at)
+    return found
+
+
+async def _losses(client: NodeApi, action: Action, targets: Sequence[Target]) -> tuple[list[Fields], bool]:
     """Return the node's entries for all targets, and whether it has pruned any target."""
     losses, is_pruned = [], False
     for part, record in targets:
@@ -152,9 +209,7 @@ async def _losses(
     return losses, is_pruned
 
 
-async def _attached_losses(
-    client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]]
-) -> list[str]:
+async def _attached_losses(client: NodeApi, action: Action, targets: Sequence[Target]) -> list[str]:
     """Name the other batches that attach the targets' files, and would lose them too."""
     records = defaultdict[bytes, set[int | None]](set)
     for part, record in targets:

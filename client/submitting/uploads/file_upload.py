@@ -22,7 +22,7 @@ from facechain.client.base.failures import Failure, FileChanged, failure_of, is_
 from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.node.wire.limits import MAX_FILE_BYTES
+from facechain.node.wire.limits import MAX_FILE_BYTES, SMALLEST_LIMIT_BYTES
 
 from .attachment_upload import changed_files
 from .pieces import image_in_pieces, send_in_requests
@@ -45,9 +45,6 @@ GROUP_BYTES: Final = 4 * 2**20
 On a slow connection, they are sent in several requests.
 """
 
-SMALLEST_LIMIT_BYTES: Final = 2**20
-"""Every node accepts image files up to this size. A node is asked for its own limit only if a file is larger."""
-
 REFUSED_NAMED_MAX: Final = 3
 """Maximum number of refused files that an upload's result lists by name."""
 
@@ -69,12 +66,14 @@ async def send_objects(
     is_repeat: bool = False,
     known_removed: frozenset[bytes] = frozenset(),
     listed: PublishedFiles | None = None,
+    paths: Sequence[Path] = (),
 ) -> dict[str, Any]:
     """Upload the batch's image files that the node lacks, and return an `UploadResult` as JSON.
 
     The files are encrypted if `content_key` is given. Files whose hashes are in `erased` are skipped. If the
     batch was registered before (`is_repeat`), files that were erased or withdrawn since are skipped too. If
-    `listed` is given, the files are found through its file list, and are not decoded again.
+    `listed` is given, the files are found through its file list, and are not decoded again. `paths` are
+    those of a program's list.
     """
     unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
     upload = ImageUpload(client, unique, on_progress)
@@ -89,8 +88,12 @@ async def send_objects(
             return (await upload.result()).to_json()
         if listed is not None:
             await upload.run(listed.images(wanted), ((file.digest, file.path) for file in listed.files))
+        elif folder is None and content_key is None and paths:
+            from facechain.client.batch.image_list_as_folder import read_paths
+
+            await upload.run(read_paths(paths, wanted), ())
         elif folder is not None or content_key is not None or draft.is_list:
-            folder = folder or await read_again(draft)
+            folder = folder or await read_again(draft, paths)
             files = _read_folder(draft, folder, content_key, wanted)
             hashes = (folder.records if content_key is None else records).file_hashes()
             names = dict(zip(hashes, folder.names, strict=True))
@@ -180,13 +183,15 @@ async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadStat
     return UploadState.HELD
 
 
-async def read_again(draft: Draft) -> BatchFolder:
+async def read_again(draft: Draft, paths: Sequence[Path]) -> BatchFolder:
     """Read a batch's images from disk again, to resume an interrupted upload. Raise ClientError if that is impossible."""
-    from facechain.client.batch.batch_reader import read_batch
+    from facechain.client.batch.batch_reader import read_batch, read_images
 
+    if paths:
+        return await in_thread(read_images, paths)
     if draft.is_list:
         raise FileChanged(
-            "a program passed these images as a list, and the outbox keeps only their hashes",
+            "a program passed these images as bytes, and the outbox keeps only their hashes",
             advice="to upload the images, have the program submit the same list again",
         )
     return await in_thread(read_batch, Path(draft.path), skip_damaged=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import islice
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
@@ -30,6 +31,7 @@ async def send_references(
     key: LedgerKey,
     *,
     is_repeat: bool = False,
+    paths: Sequence[Path] = (),
 ) -> dict[str, Any]:
     """Upload a thumbnail of each image in a batch whose file hash is in `wanted`, and return a summary of the upload.
 
@@ -41,7 +43,7 @@ async def send_references(
         if wanted and is_repeat:
             wanted -= await removed_files(client, wanted)
         if folder is None:
-            folder = await read_again(draft)
+            folder = await read_again(draft, paths)
         made = _references(folder, wanted)
         while some := await in_thread(lambda: list(islice(made, REFERENCES_AT_ONCE))):
             held += await _put_references(client, key, some)

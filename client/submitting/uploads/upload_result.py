@@ -104,10 +104,7 @@ class UploadResult:
     attachments_failed: bool = False
     """Whether the upload of the attachments or the model failed, and another attempt may succeed."""
     transfer_error: str | None = None
-    """Why files that the node should have were not uploaded.
-
-    None if all were uploaded, or if the node only refused individual images.
-    """
+    """Why files that the node should have were not uploaded, or None if all were."""
     transfer_advice: str | None = None
     transfer_failure: Failure | None = None
     """The kind of failure behind `transfer_error`, such as `unavailable` or `unreadable`."""
@@ -128,6 +125,12 @@ class UploadResult:
         return replace(
             self, transfer_error=error.message, transfer_advice=advice_of(error), transfer_failure=failure
         )
+
+    def with_refusals_as_failure(self) -> Self:
+        """Return this result with an upload error recorded if the node lacks files that it has refused."""
+        if not self.failed:
+            return self
+        return self.after(RefusedError(f"the node refused {self.failed:,} of the files: {self.skipped}"))
 
     def failure(self) -> ClientError | None:
         """Return the error that a command should exit with after a failed upload, or None if there is none."""

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, RefusedError
 from facechain.node.api.base import image_file_storage
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.limits import OBJECT_FREE_DISK_BYTES
@@ -16,7 +17,7 @@ from facechain.node.maintenance.doctor_checks import examine_uploads
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_HTTP_BODY_BYTES
 from support.api_thread import ApiThread
-from support.chain import make_genesis
+from support.chain import SUBMITTER, make_genesis
 from support.commands import failure, output
 from support.pictures import encode_png, make_picture
 from support.submitting import PAST_MS, images, submit
@@ -46,19 +47,38 @@ def padded(size):
     return encode_png(np.full((32, 32, 3), size % 251, np.uint8)).ljust(size, b"\0")
 
 
-@pytest.mark.parametrize("limit, size", [(2**20, 2**20 + 1), (10_000, 20_000)])
-def test_a_file_that_is_too_large_stops_no_other_and_is_resumed(start, tmp_path, capsys, limit, size):
+def test_a_file_that_is_too_large_is_not_signed_also_when_resumed(start, tmp_path, capsys, silent):
+    path = images(tmp_path / "images", 2)
+    (path / "00000001.png").write_bytes(padded(2**20 + 1))
+    with start(object_bytes_max=2**20) as node:
+        for options in (("--dry-run",), ("--yes",)):
+            code, error = failure(capsys, *submit(path, *options))
+            assert code == 5
+            assert "00000001.png (1,048,577 bytes)" in error
+        assert failure(capsys, *submit(path, "--api", silent))[0] == 4
+        assert output(capsys, "submit", "--resume", code=5)["receipts"] == []
+        node.server._context.objects.max_file_bytes = 2**21
+        assert output(capsys, "submit", "--resume")["receipts"][0]["objects"] == {"sent": 2}
+
+
+def test_a_large_file_that_stays_off_the_node_is_registered(start, tmp_path, capsys):
+    (tmp_path / "large.png").write_bytes(padded(2**20 + 1))
+    with start(object_bytes_max=2**20):
+        assert output(capsys, *submit(tmp_path / "large.png", "--no-objects"))["complete"]
+
+
+def test_a_refused_file_fails_the_submission_but_stops_no_other(start, tmp_path, capsys):
     path = images(tmp_path / "images", 4)
-    (path / "00000001.png").write_bytes(padded(size))
-    with start(object_bytes_max=limit) as node:
-        assert run(submit(path, "--wait", "1", "--json")) == 0
-        out, err = capsys.readouterr()
-        result = json.loads(out)["objects"]
-        assert (result["sent"], result["failed"]) == (3, 1)
-        assert all(
-            text in err for text in ("warning: 1 of the files", "00000001.png", "max_image_mib", "--resume")
-        )
-        node.server._context.objects.max_file_bytes = size
+    (path / "00000001.png").write_bytes(padded(20_000))
+    with start(object_bytes_max=10_000) as node:
+        result = output(capsys, *submit(path, "--wait", "1"), code=5)["objects"]
+        assert result["sent"] == 3
+        assert "00000001.png" in result["transfer_error"]
+        with NodeClient() as client:
+            with pytest.raises(RefusedError, match="refused 1 of the files"):
+                client.submit(path, key=SUBMITTER)
+            assert isinstance(client.resume(key=SUBMITTER)[0].error, RefusedError)
+        node.server._context.objects.max_file_bytes = 20_000
         (receipt,) = output(capsys, "submit", "--resume")["receipts"]
         assert receipt["objects"] == {"sent": 4}
         assert output(capsys, "submit", "--resume")["receipts"] == []
@@ -78,7 +98,7 @@ def test_an_encrypted_batch_fails_until_all_its_files_are_uploaded(start, tmp_pa
         assert run(submit(path, "--encrypt", "--wait", "1")) == 5
         out, err = capsys.readouterr()
         assert "1 (2 not uploaded)" in out
-        assert all(text in err for text in ("viewers cannot open", "uploaded_images_mib", "--resume"))
+        assert all(text in err for text in ("the upload failed", "uploaded_images_mib", "--resume"))
         node.server._context.objects._quota_bytes = 2**20
         (receipt,) = output(capsys, "submit", "--resume")["receipts"]
         assert receipt["objects"] == {"sent": 3}

@@ -1,6 +1,7 @@
 """Nothing is registered under a withdrawn model or withdrawn training data, and each way to go on works."""
 
 import logging
+import shutil
 
 import numpy as np
 import pytest
@@ -55,6 +56,33 @@ def signed(node):
 
 def result(node, receipt):
     return ask(node, lambda api: api.get(f"/v1/stages/{receipt['batches'][0]}/trail"))["result"]
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_withdrawn_weights_are_refused_under_any_name(node, tmp_path, capsys, data_dir, has_outbox):
+    old, new, weights = (
+        images(tmp_path / "old"),
+        images(tmp_path / "new", start=3),
+        ("--model-weights", "ab" * 32),
+    )
+    (stage,) = stages(output(capsys, *submit(old, "--model", "sdxl", *weights))).values()
+    withdraw(node, stage)
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    for options in (
+        ("SDXL",),
+        ("SDXL", "--dry-run"),
+        ("sdxl", "--model-version", "2"),
+        ("sdxl", "--unpublished"),
+    ):
+        code, error = failure(capsys, *submit(new, *weights, "--model", *options))
+        assert code == REFUSED
+        assert f"outbox drop {stage}" in error
+    output(
+        capsys, *submit(images(tmp_path / "other", start=6), "--model", "SDXL", "--model-weights", "cd" * 32)
+    )
+    assert run_quietly(capsys, "outbox", "drop", stage) == 0
+    assert result(node, output(capsys, *submit(new, "--model", "SDXL", *weights))) == "verified"
 
 
 @pytest.mark.parametrize("label, what", [("training", "the model 'a model'"), ("dataset", "data 'faces'")])

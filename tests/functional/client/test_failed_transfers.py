@@ -154,7 +154,7 @@ def test_image_that_another_batch_keeps_private_stops_no_other(image_node, capsy
         "--wait",
         "1",
     )
-    objects = output(capsys, *submit(write_tree("ours", FACES), "--wait", "1"))["objects"]
+    objects = output(capsys, *submit(write_tree("ours", FACES), "--wait", "1"), code=5)["objects"]
     assert (objects["sent"], objects["failed"], "0.png: not-published" in objects["skipped"]) == (2, 1, True)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.client import AsyncNodeClient, NodeClient
+from facechain.client import AsyncNodeClient, ClientError, NodeClient, read_link
 from facechain.consensus.enums_and_permissions import Role
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.node import http_server
@@ -234,16 +234,17 @@ def test_labels_can_be_published_for_registered_images_and_only_once(produced, b
 
 def test_missing_file_is_reported_by_submit_and_by_fetch(batch, capsys):
     (batch / FILE).rename("aside")
-    receipt = submit(batch)
-    assert "missing or changed" in receipt.warnings[-1]
-    result = output(capsys, "fetch", receipt.link, "--out", "faces", code=1)
+    with pytest.raises(ClientError, match="missing or changed"):
+        submit(batch)
+    link = read_link(output(capsys, "list")["data_sets"][0]["link"])
+    result = output(capsys, "fetch", str(link), "--out", "faces", code=1)
     assert "not have the published labels" in result["warnings"][0]
     assert "person" in result["missing_labels"]
     assert result["missing_attachments"] == [FILE]
     for command in ("audit", "verify"):
         assert f"published labels, {FILE}, are missing" in said(capsys, command, "faces")
     with pytest.raises(urllib.error.HTTPError) as refused:
-        download_zip(receipt.batch.hex())
+        download_zip(link.batch.hex())
     with refused.value as answer:
         assert b"missing the batch's published labels" in answer.read()
     Path("aside").rename(batch / FILE)
@@ -284,7 +285,8 @@ def test_resume_uploads_labels_that_the_quota_kept_out(batch, image_node, monkey
     store = image_node.server._context.objects
     with monkeypatch.context() as patch:
         patch.setattr(store, "_quota_bytes", sum(path.stat().st_size for path in batch.glob("images/*")))
-        assert "no space for labels" in submit(batch).warnings[-1]
+        with pytest.raises(ClientError, match="no space for labels"):
+            submit(batch)
     with NodeClient() as node:
         (resumed,) = node.resume(key=SUBMITTER)
         assert resumed.receipt.objects == {"sent": 3, "labels": "held"}

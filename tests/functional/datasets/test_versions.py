@@ -2,6 +2,8 @@
 
 import io
 import json
+import re
+import shlex
 import shutil
 import zipfile
 from pathlib import Path
@@ -24,6 +26,7 @@ from support.portrait_batches import checkpoint, put
 from support.statements import revoke, rotation
 from support.submitting import submit
 
+DOCS = Path(__file__).parents[3] / "docs"
 AS_AUTHOR = ("--key", "sam", "--wait", "1")
 RETRACT, ERASE = ("retract", "--reason", "outdated"), ("erase",)
 
@@ -177,19 +180,61 @@ def test_replaced_version_is_not_removed_without_force(publish, image_node, caps
 
 
 @pytest.mark.parametrize("command", [RETRACT, ERASE])
-def test_one_image_and_a_batch_that_was_not_replaced_need_a_yes(publish, capsys, command):
+def test_shared_image_needs_a_yes(publish, capsys, command):
+    publish(faces(2, 3), "Two", publish(faces(1, 2), "One"))
+    assert run([*command, "faces-1-2/02.png", *AS_AUTHOR]) == 5
+    capsys.readouterr()
+    assert run([*command, "faces-1-2/02.png", *AS_AUTHOR, "--yes"]) == 0
+    assert capsys.readouterr().err.count('"Two") would lose 1') == 1
+
+
+@pytest.mark.parametrize("command", [RETRACT, ERASE])
+def test_refusal_of_a_shared_batch_shows_how_to_remove_only_its_own_images(publish, capsys, command):
+    link = publish(faces(1, 2, 10, 11), "One")["link"]
+    publish(faces(2, 3, 11), "Other")
+    code, error = failure(capsys, *command, link, *AS_AUTHOR, "--yes")
+    assert code == 5
+    assert run(shlex.split(re.search("`facechain (.*?)`", error)[1])) == 0
+    capsys.readouterr()
+    assert [item["available_images"] for item in output(capsys, "list")["data_sets"]] == [3, 2]
+
+
+def test_python_client_erases_only_the_new_images_of_a_version(image_node):
+    with NodeClient(image_node.url) as client:
+        first = client.submit(faces(1, 2), key=SUBMITTER)
+        second = client.submit(faces(1, 2, 3), key=SUBMITTER, replaces=first.link)
+        with pytest.raises(RefusedError, match="keep_shared=True"):
+            client.erase(second.batch, key=SUBMITTER, yes=True)
+        assert client.erase(second.batch, key=SUBMITTER, keep_shared=True, wait=1).files == 1
+        assert client.fetch(first.batch).is_complete
+
+
+def steps(page, start, end):
+    """Return the arguments of the commands in a section of the manual."""
+    section = (DOCS / page).read_text("utf-8").partition(start)[2].partition(end)[0]
+    return [shlex.split(line) for line in re.findall("^ +facechain (.*)$", section, re.MULTILINE)]
+
+
+def test_manual_removes_a_whole_set(publish, capsys):
     first = publish(faces(1, 2), "One")
-    second = publish(faces(2, 3, 4), "Two", first)
-    publish(faces(3, 4, 5), "Other")
-    for target, loss in (
-        ("faces-1-2/02.png", '"Two") would lose 1'),
-        (second["link"], '"Other") would lose 2'),
-    ):
-        assert run([*command, target, *AS_AUTHOR, "--json"]) == 5
-        capsys.readouterr()
-        assert run([*command, target, *AS_AUTHOR, "--yes"]) == 0
-        said = capsys.readouterr().err
-        assert (loss in said, said.count("would lose")) == (True, 1)
+    for version in (publish(faces(2, 3), "Two", first), first):
+        for step in steps("removal.md", "#### The whole set must go", "\n#"):
+            output(capsys, *({"LINK": version["link"], "publisher": "sam"}.get(word, word) for word in step))
+    listed = output(capsys, "list")["data_sets"]
+    assert [(item["title"], item["available_images"]) for item in listed] == [(None, 0)] * 2
+
+
+def test_manual_erases_a_thiefs_images_and_spares_the_owners(publish, image_node, capsys, data_dir):
+    Keystore(data_dir / "keys").add("alice", ADMIN, None)
+    publish(faces(1, 2), "Owner")
+    thief = publish(faces(2, 3), "Thief")
+    put(image_node, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=thief["parts"][0]["height"]), key=ADMIN)
+    commands = steps("create-network.md", "4. Erase the thief's files", "5. Undo")
+    codes = [run([thief["batch"] if word == "BATCH" else word for word in step]) for step in commands]
+    assert codes == [5, 0, 0]
+    capsys.readouterr()
+    assert output(capsys, "audit", "faces-1-2/02.png")["result"] == "verified"
+    assert [item["available_images"] for item in output(capsys, "list")["data_sets"]] == [0, 2]
 
 
 @pytest.mark.parametrize("blocks", [0, 1])
@@ -197,9 +242,9 @@ def test_one_image_and_a_batch_that_was_not_replaced_need_a_yes(publish, capsys,
 def test_submit_counts_the_images_that_are_gone(publish, image_node, capsys, *, command, state, blocks):
     output(capsys, *command, publish(faces(1, 2), "One")["link"], *AS_AUTHOR)
     image_node.node.blocks_after_submit = blocks
-    receipt = publish(faces(1, 2, 3), "Some")
+    receipt = publish(faces(1, 2, 3), "Some", None, "--yes")
     assert (receipt[state], "failed" in receipt["objects"]) == (2, False)
-    assert run(submit(faces(2), "--wait", str(blocks))) == 0
+    assert run(submit(faces(2), "--yes", "--wait", str(blocks))) == 0
     said = report(capsys)
     assert ("PUBLISHED" in said, f"already {state}" in said, "nobody can fetch" in said) == (
         False,

@@ -7,6 +7,7 @@ import zipfile
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
+from unittest.mock import AsyncMock
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
@@ -14,6 +15,8 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.client.submitting.checks.erased_pixels import ErasedImages
+from facechain.client.submitting.gate.candidate import Candidate
 from facechain.consensus.payloads import Retract
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.index.chain_index import ChainReader
@@ -197,9 +200,12 @@ def test_withdrawing_the_thiefs_batch_hides_what_it_made_public(net):
 
 @pytest.mark.parametrize("key, is_mined", [("lab", True), ("new", False)])
 @pytest.mark.usefixtures("mixed_folders")
-def test_an_erased_image_does_not_return_in_another_file(net, key, is_mined):
+def test_an_erased_image_does_not_return_in_another_file(net, monkeypatch, key, is_mined):
     publish(net, "one")
     net.json("erase one/0.png --key lab --wait 1 --yes")
+    monkeypatch.setattr(
+        Candidate, "erasures", AsyncMock(return_value=ErasedImages())
+    )  # a client that signs anyway
     if key == "new":
         net.json("key rotate new --key lab --wait 1")
     publish(net, "three", "other")
@@ -216,7 +222,7 @@ def test_an_erased_image_does_not_return_in_another_file(net, key, is_mined):
 def test_a_match_of_pixels_deletes_nothing_and_spares_older_files(net):
     _, second, third = (publish(net, name) for name in ("one", "two", "three"))
     net.json(f"fetch {third} --out copy")
-    assert f"{third} would lose 3 images" in net.run(f"erase {second} --key lab --wait 1 --yes")[1]
+    assert f"{third} would lose 3 images" in net.run(f"erase {second} --key lab --wait 1 --force")[1]
     assert [fate(net, f"{name}/0.png")[1] for name in ("one", "two", "three")] == [True, False, False]
     with net.node.node.chain.snapshot() as chain:
         assert not FileStates().must_delete(chain, digest("three/0.png"))
@@ -293,7 +299,7 @@ def test_after_a_theft_the_new_batch_is_erased_although_the_old_one_has_versions
     last = digest("one/2.png")
     if not is_whole:
         Path("one/2.png").unlink()
-    receipt = net.json(f"erase {publish(net, 'one', 'new')} --key alice --wait 1 --yes")
+    receipt = net.json(f"erase {publish(net, 'one', 'new')} --key alice --wait 1 --force")
     assert len(receipt["statements"]) == statements
     with net.node.node.chain.snapshot() as chain:
         assert [FileStates().must_delete(chain, item) for item in (digest("one/0.png"), last)] == [

@@ -195,16 +195,10 @@ def test_resume_signs_only_with_a_batchs_own_key_or_its_successor(
 
 
 @pytest.mark.usefixtures("image_node")
-def test_a_resumed_list_says_why_its_files_are_not_uploaded(silent, data_dir, capsys):
+def test_a_list_of_bytes_that_no_node_received_is_not_resumed(silent, data_dir, capsys):
     with NodeClient(silent, data_dir=data_dir) as client, pytest.raises(Exception, match="refused"):
         client.submit([make_picture(number).data for number in range(2)], key=SUBMITTER)
-    assert run(["submit", "--resume", "--key", "sam"]) == 2
-    said = capsys.readouterr().err
-    assert ("submit the same list again" in said, "does not exist" in said, "--resume" in said) == (
-        True,
-        False,
-        False,
-    )
+    assert output(capsys, "submit", "--resume", "--key", "sam")["receipts"] == []
 
 
 @pytest.mark.parametrize("is_node_down", [True, False])

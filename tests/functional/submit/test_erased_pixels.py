@@ -1,5 +1,6 @@
 """An author learns before signing that a key cannot publish the pixels of an erased file again, and what helps."""
 
+import json
 import re
 import shlex
 import socket
@@ -43,11 +44,13 @@ def lab(tmp_path, capsys, monkeypatch):
 
 
 def mistakes(lab, folder, key="publisher", *options):
-    return " ".join(
-        lab.json(f"submit --batch {folder} --key {key} --dry-run --disclose prompts", *options)[
-            "likely_mistakes"
-        ]
+    """Return what a dry run refuses, or else what it warns of."""
+    lab.capsys.readouterr()
+    code = run(
+        ["submit", "--batch", folder, "--key", key, "--dry-run", "--disclose", "prompts", "--json", *options]
     )
+    out, err = lab.capsys.readouterr()
+    return err.replace("\nnext:", ".") if code == 5 else " ".join(json.loads(out)["likely_mistakes"])
 
 
 def add_submitter(lab, name):
@@ -74,15 +77,19 @@ def test_the_guide_publishes_cleaned_images_after_an_erasure(lab, capsys, monkey
     assert fetched == {file.read_bytes() for file in Path("cleaned").iterdir()}
 
 
-def test_script_goes_on_with_a_yes_and_its_files_are_then_lost_for_every_key(lab):
+def test_yes_does_not_sign_cleaned_files_with_the_first_key(lab):
     lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
-    receipt = lab.json("submit --batch cleaned --key publisher --wait 1 --yes")
-    assert (BARRED in receipt["likely_mistakes"][0], receipt["erased"]) == (True, 2)
-    assert mistakes(lab, "cleaned") == "", "it is signed already"
+    assert run(["submit", "--batch", "cleaned", "--key", "publisher", "--yes"]) == 5
     add_submitter(lab, "second")
-    assert "whichever key registers them: cleaned/0.png, cleaned/1.png" in mistakes(lab, "cleaned", "second")
-    save("anew", "")
-    assert mistakes(lab, "anew", "second") == ""
+    assert "whichever key registers them: leaky/0.png, leaky/1.png" in mistakes(lab, "leaky", "second")
+    assert lab.json("submit --batch cleaned --key second --wait 1")["objects"] == {"sent": 2}
+
+
+def test_draft_from_before_the_erasure_is_not_resumed(lab, capsys, silent):
+    assert run(["submit", "--batch", "cleaned", "--key", "publisher", "--api", silent]) == 4
+    lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
+    assert run(["submit", "--resume"]) == 5
+    assert BARRED in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("single_look_ups", [256, 1])

@@ -188,7 +188,6 @@ def test_a_new_name_does_not_get_past_a_withdrawal(label, old_name, typed, image
     typed(*shlex.split(re.search(r"run `facechain (outbox drop.*?)`", text)[1]), answer="y")
     text = words(typed(*produce("run", *SIGNED, out="second")))
     assert "PUBLISHED" in text
-    assert ("that stage is withdrawn" in text) == (label == "dataset")
 
 
 @pytest.mark.parametrize(

@@ -107,17 +107,12 @@ def test_register_needs_a_published_folder_and_a_match(typed):
     assert "AI-generated: fake/*.png (3), logo.png (1)\n" in text
 
 
-def test_version_that_forgets_title_terms_and_attachments_is_asked_about(typed, capsys):
+def test_version_that_registers_former_attachments_is_asked_about(typed, capsys):
     write_tree("ours", MIXED)
-    first = output(capsys, *PUBLISH, "--register", "fake", "--title", "Our faces", "--terms", "CC BY 4.0")
-    write_tree("ours", {"README.md": b"Corrected"})
-    asked = typed(*PUBLISH, "--replaces", first["link"], code=5)
-    assert all(
-        text in words(asked) for text in ('"Our faces"', '"CC BY 4.0"', "real/*.png (2), logo.png (1)")
-    )
-    assert "--ask" in meant(asked)
-    receipt = typed(*meant(asked), answer="y")
-    assert all(text in receipt for text in ("Our faces", "CC BY 4.0", "AI-generated: fake/*.png (3)\n"))
+    first = output(capsys, *PUBLISH, "--register", "fake")
+    asked = typed(*PUBLISH, "--register", "*.png", "--replaces", first["link"], code=5)
+    assert "real/*.png (2), logo.png (1)" in words(asked)
+    assert "AI-generated: fake/*.png (3)\n" in typed(*meant(asked), answer="y")
 
 
 def test_question_names_the_smallest_of_many_groups(typed):
@@ -162,15 +157,17 @@ def test_command_with_piped_output_is_asked(typed):
     "option, has_outbox",
     [("--encrypt", True), ("--no-objects", True), ("--private", False), ("--unpublished", False)],
 )
-def test_more_public_version_is_asked_about_even_if_piped(typed, capsys, data_dir, option, has_outbox):
+def test_more_public_version_is_refused_even_with_a_yes(typed, capsys, data_dir, option, has_outbox):
     write_tree("ours", FACES)
     version = (*PLAIN, "--replaces", output(capsys, *PLAIN, option)["batches"][0])
     if not has_outbox:
         shutil.rmtree(data_dir / "outbox")
+    shutil.rmtree("ours")
     write_tree("ours", {"fake/9.png": image(9)})
     for _ in range(2):  # also after the same version was signed with the option
-        assert meant(typed(*version, code=5, is_piped=True))[-1] == option
+        assert meant(typed(*version, "--yes", code=5))[-1] == option
         assert "more public" not in words(typed(*version, option))
+    assert "PUBLISHED" in typed(*version, "--disclose", "withheld")
 
 
 def test_masks_among_the_faces_of_a_shard_are_withdrawn_by_a_pattern(typed, capsys):
@@ -217,24 +214,6 @@ def test_repacked_shard_warns_of_a_formerly_attached_folder_but_not_of_more_face
     assert "may have attached" not in words(typed(*hosted, "--register", "sdxl", "--replaces", first))
 
 
-@pytest.fixture
-def producing(typed, capsys, monkeypatch):
-    """Publish a version with a title and terms, and return a `produce` command that replaces it without them."""
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
-    write_tree("ours", FACES)
-    stated = ("--title", "Our faces", "--model", "painter", "--terms", "CC BY 4.0")
-    link = output(capsys, *PLAIN, *stated)["link"]
-    write_tree("more", {f"{number}.png": image(30 + number) for number in range(2)})
-    source = ("--images", "more", "--model", "painter", "--cluster-by", "pixels")
-    return ("produce", *source, "--out", "second", "--replaces", link)
-
-
-def test_produce_notes_a_dropped_title_and_terms_once(typed, producing):
-    text = words(typed(*producing, *SIGNED))
-    assert text.count("has the title") == 1
-    assert text.count("has the terms") == 1
-
-
 @pytest.mark.parametrize("has_outbox", [True, False])
 def test_changed_folder_without_replaces_gets_a_note_with_the_newest_link(
     typed, capsys, data_dir, has_outbox
@@ -257,7 +236,7 @@ def test_reused_folder_with_other_images_is_a_new_batch(typed):
         assert "warning" not in typed(*PLAIN)
 
 
-def test_retract_and_erase_ask_before_other_batches_lose_images(typed, capsys):
+def test_shared_batch_is_refused_and_a_shared_image_is_asked_about(typed, capsys):
     write_tree("ours", FACES)
     first = output(capsys, *PUBLISH)["link"]
     write_tree("ours", {"staff.csv": b"salaries"})
@@ -265,7 +244,8 @@ def test_retract_and_erase_ask_before_other_batches_lose_images(typed, capsys):
     assert "would lose 3 images" in words(typed("retract", first, "--reason", "first try", *SIGNED, code=5))
     asked = typed("erase", second, *SIGNED, code=5)
     assert "facechain retract" in asked
-    assert "Erase them" not in typed(*meant(asked))
+    assert "nothing is left to erase" in typed(*meant(asked), code=5)
+    typed(*meant(asked.partition("attachments, ")[2]))
     output(capsys, "fetch", first, "--out", "theirs")
     assert read_tree("theirs") == FACES
     typed("erase", "ours/fake/0.png", *SIGNED, answer="yes")
@@ -324,7 +304,7 @@ def test_removal_without_a_key_shows_the_usual_one_and_asks(typed, capsys, data_
     assert f"{word}: ours/fake/0.png\n" in typed(*arguments, answer="y")
 
 
-def test_pixels_of_an_erased_file_are_asked_about(typed, capsys):
+def test_pixels_of_an_erased_file_are_refused(typed, capsys):
     write_tree("ours", FACES)
     output(capsys, "erase", output(capsys, *PLAIN)["link"], *SIGNED)
     Path("again").mkdir()

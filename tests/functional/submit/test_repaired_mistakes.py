@@ -22,6 +22,8 @@ SET = FACES | {"real/a/0.png": image(5), "real/b/0.png": image(6), "fake/logo.pn
 SIGNED = ("--key", "sam", "--wait", "1")
 PUBLISH = ("submit", "--batch", "ours", "--publish-folder", *SIGNED)
 CORRECTED = (*PUBLISH, "--attach", "real", "--attach", "logo.png")
+SHARED_DIRECTORY = ("--disclose", "withheld")
+"""The other key submits from the same data directory, so its private batch counts as the author's."""
 
 
 @pytest.fixture(autouse=True)
@@ -78,7 +80,9 @@ def test_private_registration_by_another_key_takes_nothing_and_is_told_so(capsys
     theirs = output(capsys, "submit", "--batch", "ours/real", "--private", "--key", "other", "--wait", "1")
     assert "already public as attachments" in theirs["warnings"][0]
     write_tree("ours", {"README.md": b"Faces"})
-    for number, link in enumerate((first, output(capsys, *CORRECTED, "--replaces", first)["link"])):
+    for number, link in enumerate(
+        (first, output(capsys, *CORRECTED, *SHARED_DIRECTORY, "--replaces", first)["link"])
+    ):
         output(capsys, "fetch", link, "--out", f"copy-{number}")
 
 
@@ -106,9 +110,9 @@ def test_plain_withdrawal_of_a_folder_stops_the_files_that_were_kept(capsys):
 @pytest.mark.parametrize(
     "command, lost",
     [
-        (("retract", "-y", "--reason", "x"), 2),
+        (("retract", "--force", "--reason", "x"), 2),
         (("retract", "-y", "--reason", "x", "--record", "1"), 1),
-        (("erase", "-y"), 2),
+        (("erase", "--force"), 2),
     ],
 )
 def test_batch_that_attaches_the_images_of_a_link_is_named(capsys, command, lost):
@@ -144,7 +148,7 @@ def test_version_by_a_renewed_key_keeps_what_a_stranger_registered_later(capsys)
     output(capsys, "submit", "--batch", "ours/real", "--private", "--key", "other", "--wait", "1")
     output(capsys, "key", "new", "renewed", "--no-passphrase")
     output(capsys, "key", "rotate", "renewed", *SIGNED)
-    second = output(capsys, *CORRECTED, "--replaces", first, "--key", "renewed")
+    second = output(capsys, *CORRECTED, *SHARED_DIRECTORY, "--replaces", first, "--key", "renewed")
     output(capsys, "fetch", second["link"], "--out", "theirs")
     assert read_tree("theirs") == SET
 

@@ -253,7 +253,9 @@ def test_new_version_gets_back_the_masks_that_a_stranger_registered_later(capsys
     first = publish(capsys, SET, *FOLDER)["link"]
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
     output(capsys, "submit", "--batch", "ours/masks", "--private", "--key", "other", "--wait", "1")
-    second = publish(capsys, {"README.md": b"Faces"}, *FOLDER, "--replaces", first)["link"]
+    second = publish(capsys, {"README.md": b"Faces"}, *FOLDER, "--replaces", first, "--disclose", "withheld")[
+        "link"
+    ]
     lose_files()
     assert upload("ours")["batches"][0]["gone"] == []
     output(capsys, "fetch", second, "--out", "theirs")

@@ -6,7 +6,7 @@ PROMISES = {
     "final-proof-lasts": "A final proof keeps its result offline.",
     "newcomer-right": "A newcomer's audit has the model's result.",
     "returning-as-newcomer": "At a current node, a returning reader gets a newcomer's answer, if need be after advice.",
-    "behind-said": "An answer from below the reader's checkpoint says that the node is behind.",
+    "behind-said": "An answer from below the reader's checkpoint says that the node is behind, and no audit passes there.",
     "removal-takes-effect": "What `retract` and `erase` acknowledged holds once it is mined.",
     "removed-not-served": "A node hands out no file that its chain has withdrawn or erased.",
     "removed-stays-out": "No removed image returns to a fetched folder, unless it was reinstated.",

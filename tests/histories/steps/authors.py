@@ -13,8 +13,11 @@ from histories.promises.files import is_due
 from histories.steps.administrators import decide
 from histories.steps.table import step
 from histories.world.data_sets import (
+    INHERITING,
     OPTIONS,
     PRODUCED,
+    PUBLIC,
+    TITLED,
     UPLOADED,
     DataSet,
     hashes_of,
@@ -29,12 +32,13 @@ from support.pictures import describe
 AUTHORS = ("ann", "ann", "ben")
 
 
-def _submit(world, at, data, more="", *, mines=True):
+def _submit(world, at, data, options, *, mines=True):
     data.write()
     world.sets[data.number] = data
-    line = (
-        f"submit --batch {data.folder} {OPTIONS[data.kind]} {more} --yes --disclose withheld,prompts,previews"
-    )
+    line = f"submit --batch {data.folder} {options} --disclose previews"
+    if data.sharing(world.sets):  # a set of new images must need neither a yes nor a disclosure
+        _try_withheld_images(world, at, data, f"{line} --yes")
+        line += ",withheld,prompts --yes"
     before = world.chain(at)
     if not _sign_batch(world, at, data, line, mines=mines):
         return False
@@ -42,11 +46,37 @@ def _submit(world, at, data, more="", *, mines=True):
     return True
 
 
+def _try_withheld_images(world, at, data, line):
+    """Check that a yes does not publish images that the same key has withheld."""
+    key, others = world.key_of(data.author, at), data.sharing(world.sets)
+    claims = [other.own_claim(world.chain(at)) for other in others]
+    if at.is_pruned or not all(claim and claim.author == KEYS[key].public for claim in claims):
+        return
+    if data.kind != "shards" and all(other.openness < data.openness for other in others):
+        world.sign(line, key, at, succeeds=False)
+
+
 def _sign_batch(world, at, data, line, *, mines=True):
+    """Run a command that submits a set. Return whether it was signed, even if the node then refused a file."""
     key, names_model = world.key_of(data.author, at), data.kind in {"model", "unpublished", *PRODUCED}
     at.authors.add(data.author)
     succeeds = predictions.submits(world.chain(at), KEYS[key].public, names_model=names_model)
-    return world.sign(line, key, at, succeeds=succeeds, mines=mines).code == 0
+    if succeeds is not False and (data.kind in PUBLIC or data.is_encrypted):
+        succeeds = _accepts_shared_images(world, at, data, KEYS[key].public) and succeeds
+    answer = world.sign(line, key, at, succeeds=succeeds, mines=mines)
+    return answer.code == 0 or "transfer_failure" in answer.json.get("objects", {})
+
+
+def _accepts_shared_images(world, at, data, key):
+    """Predict whether the images that a set shares with others can be signed and uploaded."""
+    chain, images = world.chain(at), [image for image in data.images if image not in data.attached]
+    if any(predictions.is_barred(chain, key, image, is_encrypted=data.is_encrypted) for image in images):
+        return None if at.is_pruned else False
+    if not (others := data.sharing(world.sets)):
+        return True
+    has_removals = any(item.kind in {Kind.CANCEL, Kind.RETRACT} for item in world.statements.values())
+    is_plain = all(other.kind in UPLOADED for other in others) and not (has_removals or at.hidden.ever)
+    return is_plain or None
 
 
 def _check_uploads(world, at, data, before):
@@ -65,21 +95,32 @@ def _check_uploads(world, at, data, before):
         at.given.add(data.number)
 
 
+def _options(kind):
+    return f"{OPTIONS[kind]} --title {kind}" if kind in TITLED else OPTIONS[kind]
+
+
 @step(2, author=AUTHORS, mined=(1, 1, 1, 1, 0))
 def publish(world, *, at, new, author, kind, mined):
-    return _submit(world, at, DataSet(new, kind, author, own_images(new, kind)), mines=mined)
+    return _submit(world, at, DataSet(new, kind, author, own_images(new, kind)), _options(kind), mines=mined)
 
 
 @step(4, author=AUTHORS, shares=("files", "pixels"))
 def publish_version(world, *, at, data, new, author, kind, shares):
     shared = [image if shares == "files" else with_same_pixels(image, new) for image in data.images[:2]]
+    version = DataSet(new, kind, author, (*shared, own_images(new, kind)[-1]))
     earlier = data.batch_on(world.chain(at))
-    replaces = (
-        f"--replaces {world.name_of(earlier, at)}"
-        if earlier and (author, kind) == (data.author, data.kind)
-        else ""
-    )
-    return _submit(world, at, DataSet(new, kind, author, (*shared, own_images(new, kind)[-1])), replaces)
+    if not earlier or (author, kind) != (data.author, data.kind):
+        return _submit(world, at, version, _options(kind))
+    replaces = f"--replaces {world.name_of(earlier, at)}"
+    if at.is_pruned or not any(act.statement.id == earlier and act.home is at for act in world.acts):
+        return _submit(world, at, version, f"{_options(kind)} {replaces}")
+    if is_signed := _submit(world, at, version, f"{INHERITING.get(kind, OPTIONS[kind])} {replaces}"):
+        receipt = world.last_answer.json
+        world.check("act-takes-effect", receipt.get("title") == (kind if kind in TITLED else None), receipt)
+        world.check(
+            "act-takes-effect", receipt["images"] == len(version.images) - len(version.attached), receipt
+        )
+    return is_signed
 
 
 @step(0.7, author=AUTHORS, kind=("labelled", "labelled", "portraits"))

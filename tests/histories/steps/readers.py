@@ -36,7 +36,7 @@ def ask(world, at, reader, line):
         if chain.height >= trusted.height:
             world.check("conflict-unverified", answer.code != 0, line, answer)
         elif answer.code == 0:
-            world.check("behind-said", "behind" in answer.text, line, answer)
+            world.check("behind-said", "behind" in answer.text and not line.startswith("audit"), line, answer)
         if not _is_current(world, at) or not (advice := re.search(r"accept it: delete (\S+)", answer.text)):
             return answer
         for path in Path(advice[1]).parent.glob(Path(advice[1]).name):
@@ -80,6 +80,8 @@ def audit(world, *, at, reader, data, image):
     fresh = world.read(line, at)
     if expected == "not-found" and not (world.is_sole_producer(at) and chain.height):
         expected = "cannot-tell"  # a node without peers cannot rule out that it has missed blocks
+    if expected == "verified" and not world.is_sole_producer(at) and "has no peers" in fresh.text:
+        expected = "cannot-tell"  # it may not know of a withdrawal
     is_pruned = at.is_pruned and "pruned" in fresh.text and fresh.code not in {0, FAILED}
     world.check("newcomer-right", fresh.result == expected or is_pruned, f"expected {expected}", fresh)
     if _expects_newcomers_answer(world, at, reader):

@@ -9,7 +9,7 @@ from histories.world.network import KEYS
 SIGNERS = ("author", "author", "author", "admin", "admin", "other")
 
 
-def _remove(world, at, holder, line, predict, *, target):
+def _remove(world, at, holder, line, predict, *, target, consent="--yes"):
     """Run `retract` or `erase`. Return the new chain if the command succeeded and was mined."""
     key, acts = world.key_of(holder, at), len(world.acts)
     succeeds = predict(world.chain(at), KEYS[key].public, target)
@@ -17,7 +17,7 @@ def _remove(world, at, holder, line, predict, *, target):
         succeeds = None  # the image's record may be gone
     if not succeeds and predict is predictions.erases_image and _may_wait(world, at, target):
         succeeds = None
-    answer = world.sign(f"{line} --yes --force", key, at, succeeds=succeeds)
+    answer = world.sign(f"{line} {consent}", key, at, succeeds=succeeds)
     if answer.json.get("waiting"):  # those requests follow when the outbox is resumed
         world.run("submit --resume --json", at, world.home_of(key, at).folder)
         world.mine(at)
@@ -52,12 +52,21 @@ def withdraw_images(world, *, at, data, image, count, signer, keeps=0):
     return chain
 
 
+def _consent(world, data):
+    """Return the option that removing a whole set may need. One that shares no image must need none."""
+    may_lack_a_part = "parts" in data.kind
+    return "--force" if data.sharing(world.sets) or may_lack_a_part else ""
+
+
 def _withdraw_statement(world, at, data, signer, field):
     claim = data.own_claim(world.chain(at))
     if claim is None or not any(target := getattr(claim, field)):
         return False
     line = f"retract {target.hex()} --reason consent"
-    if chain := _remove(world, at, data.holder(signer), line, predictions.may_remove, target=claim):
+    consent = _consent(world, data) if field == "batch" else ""
+    if chain := _remove(
+        world, at, data.holder(signer), line, predictions.may_remove, target=claim, consent=consent
+    ):
         world.check("removal-takes-effect", chain.result(claim.pixels) == "withdrawn", field)
     return chain
 
@@ -96,7 +105,11 @@ def erase_image(world, *, at, data, image, signer):
 def _erase_batch(world, at, data, signer, option=""):
     chain = world.chain(at)
     line = f"erase {world.name_of(data.batch_on(chain), at)} {option}"
-    return _remove(world, at, data.holder(signer), line, predictions.may_remove, target=data.own_claim(chain))
+    holder, claim = data.holder(signer), data.own_claim(chain)
+    if not (option or at.is_pruned) and predictions.takes_from_another_batch(chain, claim.batch):
+        world.sign(f"{line} --yes", world.key_of(holder, at), at, succeeds=False)
+    consent = "" if option else _consent(world, data)
+    return _remove(world, at, holder, line, predictions.may_remove, target=claim, consent=consent)
 
 
 @step(1.5, signer=SIGNERS)

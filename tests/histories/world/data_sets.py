@@ -25,6 +25,9 @@ OPTIONS = {
     "encrypted": "--encrypt",
     "encrypted-in-parts": "--encrypt",
 }
+TITLED = ("model", "folder", "attaching")
+INHERITING = {"attaching": "--publish-folder"}
+"""The options of a version that leaves its choice of attachments to the earlier one."""
 PRODUCED = {
     "portraits": "--generator portraits --count 3 --seed {number}",
     "labelled": "--images {source} --folders-are-people --model labeller --publish-labels",
@@ -58,6 +61,17 @@ class DataSet:
     @property
     def has_attachments(self):
         return self.kind == "labelled" or "--publish-folder" in OPTIONS.get(self.kind, "")
+
+    @property
+    def openness(self):
+        """How much is public: 2 for the files, 1 for only the perceptual hashes, and otherwise 0."""
+        return 2 if self.kind in {*PUBLIC, "marked"} else int(self.kind == "unpublished")
+
+    def sharing(self, sets):
+        """Return the other sets that have the pixels of one of its images."""
+        pixels = {image.pixel_hash for image in self.images}
+        others = (other for other in sets.values() if other.number != self.number)
+        return [other for other in others if any(image.pixel_hash in pixels for image in other.images)]
 
     def holder(self, signer):
         """Return who signs as this set's `author`, as the `other` author, or as `admin`."""

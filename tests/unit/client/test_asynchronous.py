@@ -81,9 +81,8 @@ async def test_a_cancelled_submission_can_be_made_again(
             patch.setattr(delivery, "pause", pause)
             task = asyncio.create_task(node.submit([PICTURES[0].data], key=SUBMITTER, wait=1))
             await waits.wait()
-            with pytest.raises(RefusedError, match="another process is working") as refused:
+            with pytest.raises(RefusedError, match="another process is working"):
                 await node.submit([PICTURES[0].data], key=SUBMITTER, timeout_seconds=0)
-            assert refused.value.is_batch_kept
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task

@@ -190,7 +190,7 @@ def test_error_says_whether_the_batch_outlasts_the_client(tmp_path: Path) -> Non
     for data_dir in (tmp_path, None):
         with NodeClient(address, data_dir=data_dir, patience_seconds=0) as node:
             with pytest.raises(UnreachableError) as raised:
-                node.submit([PICTURE.data], key=SUBMITTER, timeout_seconds=0)
+                node.submit([PICTURE.data], key=SUBMITTER, upload=False, timeout_seconds=0)
             (resumed,) = node.resume(key=SUBMITTER, timeout_seconds=0)
             with pytest.raises(UsageError) as never_saved:
                 node.submit([b"not an image"], key=SUBMITTER)

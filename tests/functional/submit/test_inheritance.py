@@ -1,0 +1,101 @@
+"""A new version keeps the title, the terms and the attachments of the earlier one, unless its command states others."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.client import NodeClient, RefusedError
+from support.chain import SUBMITTER
+from support.commands import failure, output
+from support.folder_trees import image, write_tree
+
+SET = {"fake/0.png": image(0), "fake/1.png": image(1), "real/0.png": image(5), "logo.png": image(7)}
+SIGNED = ("--key", "sam", "--wait", "1")
+PLAIN = ("submit", "--batch", "ours", *SIGNED)
+PUBLISH = (*PLAIN, "--publish-folder")
+STATED = ("--title", "Our faces", "--terms", "CC BY 4.0")
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(image_node, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def first(capsys):
+    write_tree("ours", SET)
+    return output(capsys, *PUBLISH, *STATED, "--register", "fake")["link"]
+
+
+def newest_terms(capsys):
+    return output(capsys, "list")["data_sets"][0]["terms"]
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_version_inherits_title_terms_and_attachments(first, capsys, data_dir, has_outbox):
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    Path("ours/logo.png").rename("ours/fake/2.png")
+    write_tree("ours", {"fake/3.png": image(3), "real/new/1.png": image(6)})
+    for options in (("--dry-run",), ()):
+        second = output(capsys, *PUBLISH, "--replaces", first, *options)
+        assert second["title"] == "Our faces"
+        assert second["images"] == 3
+    assert newest_terms(capsys) == "CC BY 4.0"
+
+
+def test_stated_options_take_precedence(first, capsys):
+    second = output(
+        capsys, *PUBLISH, "--replaces", first, "--title", "New", "--terms", "", "--attach", "1.png"
+    )
+    assert second["title"] == "New"
+    assert newest_terms(capsys) is None
+    assert second["images"] == 1
+
+
+def test_published_folder_is_not_replaced_by_plain_images(first, capsys):
+    code, error = failure(capsys, *PLAIN, "--replaces", first, "--yes")
+    assert code == 5
+    assert "--publish-folder" in error
+    with NodeClient() as node:
+        with pytest.raises(RefusedError, match="published folder"):
+            node.submit([image(9)], key=SUBMITTER, replaces=first)
+        assert node.submit(Path("ours"), key=SUBMITTER, replaces=first, publish_folder=True).images == 2
+
+
+def test_images_of_an_unchanged_shard_stay_attached(capsys):
+    shutil.make_archive("ours/a", "tar", write_tree("loose", SET))
+    first = output(capsys, *PUBLISH, "--no-objects", "--register", "fake")["link"]
+    assert output(capsys, *PUBLISH, "--no-objects", "--replaces", first)["images"] == 2
+
+
+def test_version_without_the_earlier_file_list_needs_a_choice(first, capsys, data_dir):
+    output(capsys, "erase", first, "--attachments", *SIGNED)
+    shutil.rmtree(data_dir / "outbox")
+    assert run([*PUBLISH, "--replaces", first]) == 5
+    assert "may have attached these images" in capsys.readouterr().err
+    assert output(capsys, *PUBLISH, "--replaces", first, "--register", "fake")["images"] == 2
+
+
+def test_version_of_an_unknown_batch_is_not_saved_without_a_node(first, capsys, data_dir, silent):
+    shutil.rmtree(data_dir / "outbox")
+    assert failure(capsys, *PUBLISH, "--replaces", first, "--api", silent)[0] == 4
+    assert output(capsys, "outbox", "list") == []
+
+
+def test_produced_version_inherits_and_stays_private(capsys, monkeypatch):
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    write_tree("ours", {"0.png": image(0)})
+    first = output(capsys, *PLAIN, *STATED, "--private")["batch"]
+    write_tree("more", {f"{number}.png": image(30 + number) for number in range(2)})
+    source = ("--images", "more", "--model", "painter", "--cluster-by", "pixels")
+    produce = ("produce", *source, "--out", "second", "--replaces", first, *SIGNED)
+    assert run([*produce, "--yes"]) == 5
+    assert not Path("second").exists()
+    capsys.readouterr()
+    receipt = output(capsys, *produce, "--disclose", "withheld")["receipt"]
+    assert receipt["title"] == "Our faces"
+    assert newest_terms(capsys) == "CC BY 4.0"
+    assert run(["audit", "second"]) == 0
