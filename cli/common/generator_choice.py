@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import click
 from click.core import ParameterSource
@@ -23,6 +22,12 @@ def is_given(parameter: str) -> bool:
     return click.get_current_context().get_parameter_source(parameter) is not ParameterSource.DEFAULT
 
 
+def _choice(*, micro_batch: int, **options: Any) -> GeneratorChoice:
+    return GeneratorChoice(
+        micro_batch=micro_batch if is_given("micro_batch") else None, messages=PRINTED, **options
+    )
+
+
 def generator_option(default: str) -> Callable[..., object]:
     """Return `--generator`. `default` says in the help what is used without it."""
     return click.option(
@@ -37,7 +42,7 @@ def generator_option(default: str) -> Callable[..., object]:
 def generator_choice_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
     return add_options(
-        bundle_options("choice", partial(GeneratorChoice, messages=PRINTED), *_CHOICE_OPTIONS)(command),
+        bundle_options("choice", _choice, *_CHOICE_OPTIONS)(command),
         generator_option("portraits"),
         click.option(
             "--per-person",

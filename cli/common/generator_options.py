@@ -43,8 +43,9 @@ seed_option = click.option(
 micro_batch_option = click.option(
     "--micro-batch",
     type=click.IntRange(1),
-    help="Number of images to generate at a time. This affects rounding, so it is recorded on the chain. "
-    "[default: 64, or fewer for images over 128 pixels a side, and when `produce` makes only a few portraits]",
+    default=64,
+    help="Number of images to generate at a time. This affects rounding, so it is recorded on the chain. The "
+    "default is reduced for images over 128 pixels a side, and when `produce` makes only a few portraits.",
 )
 training_holdout_option = click.option(
     "--holdout-share",

@@ -1,16 +1,16 @@
 """The options of `facechain produce`, and how they become the settings of a producer."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.declared_model_options import model_options
-from facechain.cli.common.generator_choice import generator_choice_options
+from facechain.cli.common.generator_choice import generator_choice_options, is_given
 from facechain.cli.common.generator_options import seed_option
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import (
@@ -44,6 +44,7 @@ from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
 from facechain.gan.producer_options import (
+    DEFAULT_COUNT,
     FALSE_MATCH_RATE,
     HOLDOUT_SHARE,
     BatchOptions,
@@ -150,6 +151,10 @@ class ProducerOptions:
             submitted_uses=partial(uses_before_producing, data_dir, api),
             find_submitted=partial(draft_of_folder, outbox),
         )
+
+
+def _batch(*, count: int, **options: Any) -> SubmittedBatchOptions:
+    return SubmittedBatchOptions(count=count if is_given("count") else None, **options)
 
 
 def _marker(
@@ -263,7 +268,8 @@ _OPTIONS: Final = (
     click.option(
         "--count",
         type=click.IntRange(1),
-        help="Number of images in the batch. [default: 1000, or all those of --images]",
+        default=DEFAULT_COUNT,
+        help="Number of images in the batch. With --images, the default is all of them.",
     ),
     click.option(
         "--first",
@@ -418,7 +424,7 @@ _OPTIONS: Final = (
     seed_option,
     verbose_receipt_option,
     json_option,
-    bundle_options("batch", SubmittedBatchOptions),
+    bundle_options("batch", _batch, *(field.name for field in fields(SubmittedBatchOptions))),
     bundle_options("reference", FilterOptions),
     bundle_options("origin", SourceOptions),
     bundle_options("options", ProducerOptions),

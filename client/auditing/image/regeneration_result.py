@@ -49,6 +49,13 @@ class Reproduction:
     further_data: str | None = None
     """Any extra data in the file besides the matching image and its metadata. Such a file is not proven."""
 
+    def of_file_with(self, further_data: str | None) -> Reproduction:
+        """Return the result for a file that contains the compared pixels and, unless it is None, `further_data`."""
+        if further_data is None or not self.is_proven:
+            return self
+        text = f"the registered seed produces these pixels, but the file also contains {further_data}"
+        return replace(self, is_proven=False, text=text, further_data=further_data)
+
     def apply(self, judgement: Judgement) -> Judgement:
         """Return an audit's judgement, adjusted for this result. A match never lifts a withdrawal or adds trust."""
         if self.regenerated is False:

@@ -234,12 +234,11 @@ class Regenerator:
         return Reproduction(regenerated=False, text="the file's pixels do not match its record")
 
     def of_file_with(self, found: Reproduction, further_data: str | None) -> Reproduction:
-        """Return the result for a file that has the compared pixels and, unless it is None, `further_data`."""
-        if further_data is None or not found.is_proven:
+        """Return `found.of_file_with`, with an error if the policy requires the proof that is thereby lost."""
+        if (result := found.of_file_with(further_data)) is found:
             return found
-        text = f"the registered seed produces these pixels, but the file also contains {further_data}"
-        error = self._cannot(CheckFailedError(text, advice="fetch the registered file, and check that")).error
-        return replace(found, is_proven=False, text=text, further_data=further_data, error=error)
+        error = CheckFailedError(result.text, advice="fetch the registered file, and check that")
+        return replace(result, error=self._cannot(error).error)
 
     async def _compare(
         self, part: PortraitRecipe | Compare, record: Record, image: AuditedImage | None, read: ReadFile

@@ -1,0 +1,66 @@
+"""Python's functions beside their commands, and `ImageDataset` beside torchvision's `ImageFolder`; prints a JSON line.
+
+The batch has IMAGES (default 1,000) portraits. Each figure is in processor seconds. The functions run in a new
+process, as the commands do. A data set's figure is the least of three passes over every image, with its construction.
+
+Run: PYTHONPATH=tests python tests/bench/bench_python.py [IMAGES]
+"""
+
+import json
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import numpy as np
+from lab_server import single_server, timed
+from torchvision.datasets import ImageFolder
+
+from facechain.cli.testnet.process import facechain_command
+from facechain.client import ImageDataset
+
+PASSES = 3
+CLIENT = "from pathlib import Path; from facechain.client import NodeClient; node = NodeClient().open(); "
+
+
+def seconds_to_load(open_data_set):
+    begun = time.process_time()
+    data_set = open_data_set()
+    for index in range(len(data_set)):
+        data_set[index]
+    return time.process_time() - begun
+
+
+def main(images="1000"):
+    figures = {"images": int(images)}
+    with tempfile.TemporaryDirectory() as work, single_server(Path(work, "lab")) as node:
+
+        def seconds(command):
+            times = timed(command, node, variables={"FACECHAIN_DATA_DIR": f"{work}/lab"}, cwd=work)[1]
+            return round(times["cpu_seconds"] - times["node_cpu_seconds"], 2)
+
+        def compare(task, program, *words):
+            function = seconds([sys.executable, "-c", program])
+            figures[task] = {"function": function, "command": seconds(facechain_command(*words))}
+
+        program = f"from facechain.gan import produce; produce('a', count={images})"
+        compare("produce", program, "produce", "--no-submit", "--out", "b", "--count", images)
+        seconds(facechain_command("submit", "--batch", "a", "--wait", "1"))
+        image = "a/images/00000000.png"
+        compare("audit", f"{CLIENT}node.audit(Path('{image}'))", "audit", image)
+        compare("detect", f"{CLIENT}node.detect(Path('{image}'))", "detect", image)
+        compare("audit_batch", f"{CLIENT}node.audit_batch(Path('a'))", "audit", "a")
+        batch = Path(work, "a")
+        loaders = {
+            "ImageDataset": lambda: ImageDataset(batch),
+            "ImageFolder": lambda: ImageFolder(
+                batch, np.array, is_valid_file=lambda path: "/images/" in path, allow_empty=True
+            ),
+        }
+        for name, loader in loaders.items():
+            figures[name] = round(min(seconds_to_load(loader) for _ in range(PASSES)), 4)
+    print(json.dumps(figures))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
