@@ -102,9 +102,8 @@ async def likely_mistakes(
         *await _name_mistakes(client, outbox, draft),
     ]
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
-    if not (needs_all_checks or of_stages):
-        return []
     saved = await in_thread(_signed_batches, outbox, draft)
+    of_stages += await in_thread(_uploads_kept_files, folder, draft, saved)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
     of_files = [*(LikelyMistake(warning=warning) for warning in erased), *of_stages]
@@ -113,7 +112,6 @@ async def likely_mistakes(
     if not needs_all_checks:
         return of_stages
     found += of_files
-    found += await _uploads_kept_files(folder, draft, saved)
     if same:
         return found
     with suppress(ClientError):
@@ -226,15 +224,24 @@ def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=warning, is_asked_about=False)]
 
 
-async def _uploads_kept_files(
+def _uploads_kept_files(
     folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
 ) -> list[LikelyMistake]:
-    """Warn if the batch uploads files that the batches from the same folder kept back. The gate judges a version."""
+    """Warn if the batch uploads images that earlier batches kept back, from any path. The gate judges a version."""
     is_uploaded = draft.with_objects and draft.publication is Publication.PUBLISHED
-    if Disclosure.WITHHELD in draft.disclose or draft.replaces or not (is_uploaded and folder.image_groups):
+    if Disclosure.WITHHELD in draft.disclose or draft.replaces or draft.can_regenerate or not is_uploaded:
         return []
-    before = await in_thread(_most_public_of_folder, folder, saved)
-    if before is None or before.publication is not Publication.PUBLISHED or before.with_objects:
+
+    def pixels_of(*, with_objects: bool) -> set[bytes]:
+        found = set[bytes]()
+        for batch, earlier in saved:
+            if earlier.publication is Publication.PUBLISHED and earlier.with_objects == with_objects:
+                with suppress(CheckFailedError, OSError):
+                    found.update(batch.records().pixel_hashes())
+        return found
+
+    kept = pixels_of(with_objects=False).intersection(folder.records.pixel_hashes())
+    if not kept or kept <= pixels_of(with_objects=True):
         return []
     warning = (
         "the earlier version's files were kept off the node, but this version uploads them, which makes it more "
@@ -245,17 +252,6 @@ async def _uploads_kept_files(
 
 def _is_from(folder: BatchFolder, draft: Draft) -> bool:
     return draft.folder is not None and draft.folder.resolve() == folder.path.resolve()
-
-
-def _most_public_of_folder(folder: BatchFolder, saved: Sequence[tuple[OutboxBatch, Draft]]) -> Draft | None:
-    """Return the most public batch that was signed from this folder, and shares an image with it."""
-    drafts = []
-    for batch, earlier in saved:
-        with suppress(CheckFailedError, OSError):
-            is_here = _is_from(folder, earlier)
-            if is_here and not set(batch.records().pixel_hashes()).isdisjoint(folder.records.pixel_hashes()):
-                drafts.append(earlier)
-    return max(drafts, key=lambda draft: (draft.publication.openness, draft.with_objects), default=None)
 
 
 def _names_found_elsewhere(folder: BatchFolder, register: Sequence[str]) -> list[LikelyMistake]:

@@ -331,8 +331,9 @@ class Submitter:
         saved = await in_thread(batch.draft)
         if saved.is_from_marking_client:  # its images were checked before `mark` returned them
             return
-        draft = replace(saved, disclose=saved.disclose | self.disclose)
+        draft = saved
         if not batch.is_signed or (upload and is_kept_back(batch)):
+            draft = replace(saved, disclose=saved.disclose | self.disclose)
             planned = draft if upload is None else replace(draft, with_objects=upload)
             if folder is None:
                 candidate = await in_thread(Candidate.of_saved, self.client, self.outbox, batch, planned)

@@ -319,3 +319,13 @@ def test_folder_without_the_option_gets_the_right_command(typed):
     assert advised == ["submit", "--title", "ours", *SIGNED, "--batch", "ours"]
     assert "PUBLISHED: 3 images" in typed(*advised)
     assert "one folder or zip archive" in words(typed("submit", "--batch", "a.png", "b.png", code=3))
+
+
+def test_files_that_were_kept_off_the_node_need_a_yes_from_any_path(image_node, capsys):
+    write_tree("ours", {"0.png": image(0)})
+    output(capsys, *PLAIN, "--no-objects")
+    with NodeClient() as node:
+        with pytest.raises(RefusedError, match="kept off the node"):
+            node.submit([image(0), image(1)], key=SUBMITTER)
+        node.submit([image(2)], key=SUBMITTER)
+        node.submit([image(0), image(1)], key=SUBMITTER, yes=True)
