@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from facechain.client import AsyncNodeClient, UploadResult
+from facechain.client import AsyncNodeClient, UnreachableError
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.batch.imagestore import ImageStore
 from facechain.gan.errors import ImageStoreError
@@ -192,9 +192,8 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
             CheckSeverity.GOOD,
             CheckSeverity.PROBLEM,
         ]
-        failed = (await client.submit([THREE.data], key=SUBMITTER)).objects
-        assert (failed["failed"], "storage-unavailable" in failed["skipped"]) == (1, True)
-        assert UploadResult.from_json(failed).failure().exit_code == 4
+        with pytest.raises(UnreachableError, match="the upload failed: storage-unavailable"):
+            await client.submit([THREE.data], key=SUBMITTER)
 
         server.is_down = False
         await node.until(lambda: node.node.peering.images.uploaded.remote.bucket.is_available)
