@@ -370,7 +370,7 @@ def test_erasing_one_image_leaves_the_rest_until_the_attachments_are_erased(caps
     receipt = publish(capsys, SET | {"ann/same.png": SET["bob/1.png"], "masks/same.png": SET["bob/1.png"]})
     fetch(capsys, receipt)
     assert f"facechain erase {receipt['batch']} --attachments" in said(
-        capsys, "erase", "ours/bob/1.png", *SIGNED
+        capsys, "erase", "ours/bob/1.png", "--yes", *SIGNED
     )
     assert fetch(capsys, receipt)["erased"] == ["ann/same.png", "bob/1.png"]
     assert read_tree("theirs") | {"bob/1.png": SET["bob/1.png"]} == SET

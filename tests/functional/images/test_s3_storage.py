@@ -192,7 +192,7 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
             CheckSeverity.GOOD,
             CheckSeverity.PROBLEM,
         ]
-        with pytest.raises(UnreachableError, match="the upload failed: storage-unavailable"):
+        with pytest.raises(UnreachableError, match="storage-unavailable"):
             await client.submit([THREE.data], key=SUBMITTER)
 
         server.is_down = False

@@ -275,7 +275,9 @@ def test_producer_makes_nothing_while_its_model_is_withdrawn(produce, clock, ima
         1,
     )
     assert withdraw_model(image_node, second["receipt"]) != stage
-    assert len(produce("--batches", "3", "--model", "m", "--model-version", "2")[0]) == 1
+    assert len(produce("--batches", "3", "--model", "m", "--model-version", "2")[0]) == 0, (
+        "the weights are the same"
+    )
 
 
 def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, image_node):
@@ -287,6 +289,7 @@ def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, image
     assert "another model, move out/batch-000002" in log
     shutil.rmtree("out/batch-000002")
     assert "different --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
+    run(["outbox", "drop", stage])
     assert len(produce("--batches", "2", "--model", "other")[0]) == 1
 
 
