@@ -95,7 +95,7 @@ def test_the_link_of_a_batch_that_was_kept_back_before_leads_to_the_public_one(
         folder = images(Path("faces"), 66)
         with NodeClient(host.url, token=host.token, data_dir=Path("author")) as node:
             node.submit(folder, key=SUBMITTER, wait=1, **{earlier: True})
-            link = node.submit(folder, key=SUBMITTER, wait=1).link
+            link = node.submit(folder, key=SUBMITTER, wait=1, disclose=["withheld"]).link
         assert fetch(capsys, link, "--out", "public")["images"] == 66
         assert run(["audit", "public", link]) == 0
         assert report(capsys).count("a batch of 66 images") == 2
