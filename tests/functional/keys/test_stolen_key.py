@@ -346,8 +346,10 @@ def test_limit_of_links_is_announced_and_headers_lead_past_it(start, monkeypatch
     assert "headers sync" in doctor(net)["proofs"].advice
     assert net.audit_and_verify("1.png") == ("verified", "unvouched")
     net.json("headers sync --out chain.fcheaders")
+    trust = " --trust-network data/genesis.json"
     assert (
-        net.result("verify 1.png saved.fcproof --headers chain.fcheaders --data-dir stranger") == "verified"
+        net.result("verify 1.png saved.fcproof --headers chain.fcheaders --data-dir stranger" + trust)
+        == "verified"
     )
     net.put(NEW, grant(Role.ADMIN, ALICE))
     net.json(f"role approve {net.get('proposals')['proposals'][0]['id']} --key carol")
