@@ -100,12 +100,11 @@ def _batch_rows(folder: Path) -> dict[str, Mapping[str, object]]:
 
 def _published_rows(folder: Path) -> dict[str, Mapping[str, object]]:
     """Return the labels that the author's own tables give each registered image of a published folder."""
-    files = [
-        file for file in FileList(lambda: (folder / OWN_LIST).open("rb")) if (folder / file.path).is_file()
-    ]
+    listed = list(FileList(lambda: (folder / OWN_LIST).open("rb")))
+    files = [file for file in listed if (folder / file.path).is_file()]
     gone = {image.record.file_hash for image in _removed_images(folder / OWN_PROOF)}
     images = [file.path for file in files if file.is_image and file.digest not in gone]
-    tables = LabelTables(images, {file.path for file in files}, folder)
+    tables = LabelTables(images, {file.path for file in listed}, folder)
     for file in files:
         if file.path.lower().endswith(TABLE_SUFFIXES) and file.size_bytes <= TABLE_BYTES_MAX:
             tables.add_text(file.path, read_file(str(folder / file.path), TABLE_BYTES_MAX), is_typed=True)

@@ -32,6 +32,7 @@ from facechain.cli.common.submit_statement import (
     with_usual_key,
 )
 from facechain.cli.errors import UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.client.base.hash_parsing import parse_hash, parse_short_id
 from facechain.media.files.image_finder import join_names
 
@@ -42,6 +43,12 @@ if TYPE_CHECKING:
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--reason", "--key", "--wait", "--record"],
+        "Images that other batches use": ["--keep-attached", "--keep-shared", "--force", "--yes"],
+        "Node and key": ["--api", "--timeout", "--passphrase-file"],
+    },
     epilog=examples(
         "facechain retract image.png --reason 'shows a person' --key alice --wait 1",
         "facechain retract our-faces/real --keep-attached --reason 'photographs' --key alice",

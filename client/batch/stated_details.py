@@ -11,10 +11,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import UsageError
-from facechain.consensus.audit.model_terms import TERMS, added_terms, joined_terms
+from facechain.consensus.audit.model_terms import TERMS, added_terms, authors_terms, joined_terms
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_STAGE_DETAILS, MAX_VALUE_BYTES
+from facechain.media.dataset.cards.v2 import PORTRAITS_TERMS
 from facechain.media.dataset.title import TITLE_DETAIL, TITLE_STAGE_NAME, checked_title, title_in
 
 from .batch_rejection import BatchRejected
@@ -131,16 +132,20 @@ def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
 def with_inherited(folder: BatchFolder, *, title: str | None, terms: str | None) -> BatchFolder:
     """Return the batch with the title and the terms of its earlier version, unless its own records state others.
 
-    If the batch's generator comes with terms, only what the author added to the earlier generator's is inherited.
+    A batch with a generator of its own inherits only what the author stated, and not a built-in generator's terms.
     """
     details = {stage.label: stage.details for stage in folder.stages}
     own = dict(details.get(folder.model or "", ())).get(TERMS)
-    if terms is not None and own:
-        terms = None if added_terms(own) else added_terms(terms)
+    if own or has_fixed_terms(folder):
+        terms = None if _stated_by_author(own) else _stated_by_author(terms)
     if terms is not None and folder.model in {None, *details}:  # a model that is on the chain cannot get any
         folder = _with_terms(folder, terms)
     has_title = title_in(details.get(folder.clustering or "", ())) is not None
     return folder if has_title else with_title(folder, title)
+
+
+def _stated_by_author(terms: str | None) -> str | None:
+    return added_terms(terms) if terms and terms.startswith(PORTRAITS_TERMS) else authors_terms(terms)
 
 
 def _with_terms(folder: BatchFolder, terms: str) -> BatchFolder:

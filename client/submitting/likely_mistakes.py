@@ -227,9 +227,9 @@ def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
 def _uploads_kept_files(
     folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
 ) -> list[LikelyMistake]:
-    """Warn if the batch uploads images that earlier batches kept back, from any path. The gate judges a version."""
+    """Warn if the batch uploads images that earlier batches kept back, from any path."""
     is_uploaded = draft.with_objects and draft.publication is Publication.PUBLISHED
-    if Disclosure.WITHHELD in draft.disclose or draft.replaces or draft.can_regenerate or not is_uploaded:
+    if Disclosure.WITHHELD in draft.disclose or draft.can_regenerate or not is_uploaded:
         return []
 
     def pixels_of(*, with_objects: bool) -> set[bytes]:

@@ -13,14 +13,12 @@ from pathlib import PurePosixPath
 from typing import Final, Self
 
 from facechain.gan.data.identities import normalise_name
-from facechain.gan.data.label_path_matching import PERSON_COLUMNS
 from facechain.gan.data.placeholder_names import is_placeholder
-from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.people import PERSON, PERSON_HEADINGS, PERSON_ID
 from facechain.media.dataset.table import CLUSTER
 
 SOURCE: Final = "source"
 """The column with the name of the file from which an image was taken."""
-_PERSON_COLUMNS: Final = (PERSON, *PERSON_COLUMNS, "identity_id", "subject_id", "person_name")
 _RESERVED: Final = frozenset({"image", CLUSTER, PERSON, PERSON_ID, SOURCE})
 _REVEALING_HEADING: Final = re.compile(
     r"seed|prompt|latent|caption|workflow|(name|path)s?\b"
@@ -45,7 +43,7 @@ class FolderLabels:
     def of(cls, columns: Mapping[str, Column], folders: Column = ()) -> Self:
         """Sort the columns of a folder's tables. The people are `folders` if given, and otherwise one of the columns."""
         headings = {"_".join(_words(name)): name for name in columns}
-        heading = next((headings[name] for name in _PERSON_COLUMNS if name in headings), None)
+        heading = next((headings[name] for name in PERSON_HEADINGS if name in headings), None)
         named = folders if folders or heading is None else list(map(_person, columns[heading]))
         spellings: dict[str, object] = {}
         people = [

@@ -150,6 +150,7 @@ class ReviewSession:
             done = finish_photograph(job, run.anonymizer)
             if done is None or done.state is None:
                 raise run.folder.taken_error(image)
+            before = self.folder.decisions(name) or PhotographDecisions()
             if decisions is not None:
                 self.folder.decide(name, done.state.decisions)
             file = run.store(image, job, done)
@@ -160,7 +161,8 @@ class ReviewSession:
                 file_hash = sha256(done.data).hex()
             self._doubts[name] = _doubts(done.state)
             version = _version(file_hash, self.folder.decisions(name), job.photograph)
-            copies = [] if decisions is None else self._cover_copies(name)
+            has_new_covers = decisions is not None and before.with_covers_of(done.state.decisions) != before
+            copies = self._cover_copies(name) if has_new_covers else []
             return self._view(name, done.state, file_hash) | {"version": version, "copies": copies}
 
     def _cover_copies(self, name: str) -> list[dict[str, Any]]:

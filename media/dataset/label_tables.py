@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
-from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import LEADS_OUT
 from facechain.system.files.text_decoding import UndecodableText, decode_file, decode_text
@@ -165,11 +164,12 @@ class LabelTables:
 
     def _note_undecodable(self, table: LabelTable, rows: Iterable[_Row], error: UndecodableText) -> None:
         """Tell from the legible part of a table whether it is about these images. None of its labels are used."""
+        outlines = {_ascii_outline(_base_name(image)) for image in self._images}
         for values, _ in rows:
             if values is None or (column := _file_column_of(values)) is None:
                 continue
             path = str(values[column])
-            is_garbled_image = "\ufffd" in path and posixpath.splitext(path)[1].lower() in IMAGE_SUFFIXES
+            is_garbled_image = "\ufffd" in path and _ascii_outline(_base_name(path)) in outlines
             if table.is_loaded or is_garbled_image or self._find(table, path) or self._by_name(path):
                 self.undecodable[table.name] = error
                 return
@@ -274,6 +274,11 @@ def _structures(value: object) -> Iterator[Mapping[str, object]]:
             yield item
         elif isinstance(item, list):
             waiting += item
+
+
+def _ascii_outline(name: str) -> str:
+    """Return what is left of a name in any code page: its ASCII beginning, and its suffix."""
+    return re.sub(r"[^\x00-\x7f](?:.*[^\x00-\x7f])?[^.]*", "?", name)
 
 
 def _base_name(path: str) -> str:

@@ -86,7 +86,8 @@ def _text_readings(cell: str) -> list[object]:
     if is_missing(cell):
         return [None, *texts]
     if (number := read_number(cell)) is not None:
-        return [number, *texts]
+        has_leading_zero = re.match(r"\s*0\d", cell) is not None
+        return [*texts, number] if has_leading_zero else [number, *texts]
     with suppress(ValueError, RecursionError):
         return [parse_json(cell.lower()), *texts]
     return texts

@@ -11,6 +11,16 @@ from facechain.media.portraits.options import PERSON_ATTRIBUTES, PortraitOptions
 
 PERSON: Final = "person"
 PERSON_ID: Final = "person_id"
+PERSON_HEADINGS: Final = (
+    PERSON,
+    "identity",
+    PERSON_ID,
+    "subject",
+    "identity_id",
+    "subject_id",
+    "person_name",
+)
+"""The headings of the columns that may say who is in an image, in order of preference."""
 ID_BYTES: Final = 12
 
 

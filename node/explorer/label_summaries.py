@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.batch_evidence import image_stems
 from facechain.media.dataset.attachments import RecordedFile
-from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.people import PERSON_HEADINGS
 from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.table import encode_rows
 from facechain.media.dataset.table_summary import summarize_table
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.system.errors import FileRejected
+from facechain.system.files.text_tables import column_key
 
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts
@@ -113,7 +114,9 @@ def index_column(
 
     counts = Counter(_text(value) for value in values if value is not None)
     is_listed = (
-        place < COLUMNS_SHOWN_MAX and len(counts) <= VALUES_SHOWN_MAX and name not in {PERSON, PERSON_ID}
+        place < COLUMNS_SHOWN_MAX
+        and len(counts) <= VALUES_SHOWN_MAX
+        and column_key(name) not in PERSON_HEADINGS
     )
     if of_images is None or not is_listed:
         return LabelColumn(name=name, kind=kind, different=len(counts))

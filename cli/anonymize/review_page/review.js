@@ -113,7 +113,8 @@ async function open(target) {
   show(null);
   byId("name").textContent = byId("name").title = photographs[target].name;
   for (const [at, row] of [...byId("photographs").children].entries()) row.firstChild.ariaCurrent = at === target;
-  byId("photographs").children[target].scrollIntoView({ block: "nearest" });
+  revealInList(byId("photographs").children[target]);
+  byId("panes").scrollIntoView({ block: "nearest" });
   show(await getPhotograph(target));
   viewer.fit();
   byId("areas").scrollTop = 0;
@@ -231,7 +232,14 @@ function select(area, zooms = false) {
   selectedKey = area && keyOf(area);
   if (area && zooms) viewer.zoomTo(area.frame);
   showSelection();
-  byId("areas").querySelector('[aria-current="true"]')?.scrollIntoView({ block: "nearest" });
+  revealInList(byId("areas").querySelector('[aria-current="true"]'));
+}
+
+// Scrolls a list but not the page, where a narrow screen would lose sight of the photograph.
+function revealInList(row) {
+  const [left, top] = [window.scrollX, window.scrollY];
+  row?.scrollIntoView({ block: "nearest" });
+  window.scrollTo(left, top);
 }
 
 function step(by) {

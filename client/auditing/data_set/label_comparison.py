@@ -7,7 +7,7 @@ import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import islice, product
+from itertools import chain, islice, product
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
@@ -325,7 +325,14 @@ def _has_hash(
         for name in hashes.columns
     ]
     with suppress(TypeError):  # Parquet has types that JSON lacks
-        return any(hashes.has_values(stem, row) for row in islice(product(*choices), READINGS_MAX))
+        likeliest = [readings[0] for readings in choices]
+        with_one_other = (
+            (*likeliest[:at], other, *likeliest[at + 1 :])
+            for at, readings in enumerate(choices)
+            for other in readings[1:]
+        )
+        rows = chain(islice(product(*choices), READINGS_MAX), with_one_other)
+        return any(hashes.has_values(stem, row) for row in rows)
     return False
 
 

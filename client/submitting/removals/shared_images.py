@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Collection, Container, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, Self
 
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
 from facechain.client.submitting.batch_parts import all_parts, registered_records
+from facechain.client.submitting.key_rotation_lookup import predecessors, successors
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.withhold_or_erase_requests import FileState
@@ -125,9 +127,13 @@ class LossGuard:
             has_losses = False
         else:
             has_losses = bool(warnings)
-        further = [] if keep_attached else await _attached_losses(client, action, targets)
-        warnings += further
-        needs_consent = (has_losses or bool(further)) and not self.force
+        further = {} if keep_attached else await _attached_losses(client, action, targets)
+        warnings += islice(further.values(), BATCHES_NAMED_MAX)
+        if further and not (
+            has_losses or self.force
+        ):  # a stranger's attachment cannot keep a batch from being removed
+            has_losses = is_image or bool(await _of_same_author(client, targets[0][0], further))
+        needs_consent = has_losses and not self.force
         reason = f"nothing was signed, because {'; '.join(warnings)}"
         if needs_consent and not is_image:
             raise RefusedError(reason, advice=self.ways_forward)
@@ -180,12 +186,14 @@ async def _pixels_of(client: NodeApi, losses: Sequence[Fields]) -> set[bytes]:
 async def _unshared(
     client: NodeApi, action: Action, part: bytes, shared: Container[bytes], *, keep_attached: bool
 ) -> list[int]:
-    """Return the positions of those images of a part that are still there, and that no other batch has or attaches."""
+    """Return the positions of those images of a part that are still there, and that none of the author's other batches uses."""
     records, removed = await registered_records(client, part), await removed_images(client, part)
-    author = Fields.of("statement", (await client.statement(part)).content).optional_hash("author")
+    author = await _author_of(client, part)
     files, found = await client.find(list(records.file_hashes())), []
+    attaching = () if keep_attached else {batch for file in files for batch in file.attached_by}
+    own = await _of_same_author(client, part, attaching)
     for at, (record, file) in enumerate(zip(records, files, strict=True)):
-        if record.pixel_hash in shared or (file.attached_by and not keep_attached):
+        if record.pixel_hash in shared or not own.isdisjoint(file.attached_by):
             continue
         if action == "withdraw":
             is_due = at not in removed.withdrawn
@@ -194,6 +202,18 @@ async def _unshared(
         if is_due:
             found.append(at)
     return found
+
+
+async def _author_of(client: NodeApi, statement: bytes) -> bytes | None:
+    return Fields.of("statement", (await client.statement(statement)).content).optional_hash("author")
+
+
+async def _of_same_author(client: NodeApi, part: bytes, batches: Collection[bytes]) -> set[bytes]:
+    """Return those of `batches` that the author of `part` has signed, also with an earlier or later key."""
+    if not batches or (author := await _author_of(client, part)) is None:
+        return set(batches)
+    keys = {None, author, *await predecessors(client, author), *await successors(client, author)}
+    return {batch for batch in batches if await _author_of(client, batch) in keys}
 
 
 async def _losses(client: NodeApi, action: Action, targets: Sequence[Target]) -> tuple[list[Fields], bool]:
@@ -209,8 +229,8 @@ async def _losses(client: NodeApi, action: Action, targets: Sequence[Target]) ->
     return losses, is_pruned
 
 
-async def _attached_losses(client: NodeApi, action: Action, targets: Sequence[Target]) -> list[str]:
-    """Name the other batches that attach the targets' files, and would lose them too."""
+async def _attached_losses(client: NodeApi, action: Action, targets: Sequence[Target]) -> dict[bytes, str]:
+    """Return a warning for each other batch that attaches the targets' files, and would lose them too."""
     records = defaultdict[bytes, set[int | None]](set)
     for part, record in targets:
         records[part].add(record)
@@ -230,10 +250,10 @@ async def _attached_losses(client: NodeApi, action: Action, targets: Sequence[Ta
             "before your registration, the batch keeps the attachments, and only `facechain erase` stops them from "
             "being served"
         )
-    return [
-        f"batch {batch.hex()} would lose {count:,} of its attachments{unless}"
-        for batch, count in counts.most_common(BATCHES_NAMED_MAX)
-    ]
+    return {
+        batch: f"batch {batch.hex()} would lose {count:,} of its attachments{unless}"
+        for batch, count in counts.most_common()
+    }
 
 
 def _sentences(losses: Sequence[Fields]) -> list[str]:

@@ -189,7 +189,7 @@ async def test_operators_route_needs_the_own_token_behind_a_proxy(path: str) -> 
     proxied += [{"Host": host} for host in ("node.example", "NODE.example.:443")]
     async with serve(public_url="https://node.example/faces") as served:
         assert await status(path, {}) == 200
-        assert await status(path, {"Host": f"node.example:{served.server.port}"}) == 200
+        proxied.append({"Host": f"node.example:{served.server.port}"})
         for headers in proxied:
             assert await status(path, headers) == 401
             assert await status(path, headers | bearer("another token")) == 401

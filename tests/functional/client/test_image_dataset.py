@@ -13,6 +13,7 @@ from PIL import Image
 from facechain.client import ClientError, ImageDataset, NodeClient, UsageError
 from facechain.gan import produce
 from support.chain import SUBMITTER
+from support.folder_trees import image, write_tree
 from support.submitting import images, produced
 
 
@@ -34,8 +35,8 @@ def test_fetched_batch_has_labels_and_leaves_out_a_withdrawn_image(client, tmp_p
     data_set = pickle.loads(pickle.dumps(ImageDataset(copy, transform=np.flipud)))
     pixels, labels = data_set[0]
     assert len(data_set) == 3
-    with Image.open(batch / "images/00000001.png") as image:
-        assert np.array_equal(pixels, np.flipud(image))
+    with Image.open(batch / "images/00000001.png") as file:
+        assert np.array_equal(pixels, np.flipud(file))
     assert labels["cluster"] == client.audit(copy / data_set.names[0]).provenance.record.cluster
 
 
@@ -89,3 +90,12 @@ def test_several_images_are_not_taken_from_an_open_file_or_from_pillow(client, m
     for given in (io.BytesIO(b"a\nb"), [Image.new("RGB", (8, 8))]):
         with pytest.raises(UsageError, match="one of several images"):
             list(getattr(client, method)(given))
+
+
+def test_row_of_a_missing_image_is_not_given_to_its_namesake(client, tmp_path):
+    table = b"file_name,age\ntest/0.png,young\ntrain/0.png,old\n"
+    write_tree(tmp_path / "own", {"test/0.png": image(0), "train/0.png": image(1), "metadata.csv": table})
+    receipt = client.submit(tmp_path / "own", key=SUBMITTER, wait=1, publish_folder=True, yes=True)
+    client.fetch(receipt.batch, tmp_path / "copy")
+    (tmp_path / "copy/train/0.png").unlink()
+    assert ImageDataset(tmp_path / "copy").labels == ({"age": "young"},)

@@ -66,7 +66,7 @@ def test_authors_table_passes_until_a_label_changes():
 
 @pytest.mark.usefixtures("_registered")
 def test_undecodable_label_table_is_inconclusive_and_an_unrelated_one_passes(capsys):
-    (THEIRS / "notes.csv").write_bytes("file;by\ninvoice.pdf;Dvořák\n".encode("cp1250"))
+    (THEIRS / "notes.csv").write_bytes("file;by\ninvoice.pdf;Dvořák\núčtenka.jpg;Dvořák\n".encode("cp1250"))
     assert run(["audit", "theirs"]) == 0
     capsys.readouterr()
     (THEIRS / "labels.csv").write_bytes(TABLE.encode("cp1250"))

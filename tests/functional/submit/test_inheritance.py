@@ -7,7 +7,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import NodeClient, RefusedError
-from support.chain import SUBMITTER
+from facechain.node.keys.keystore import Keystore
+from support.chain import PRODUCER, SUBMITTER
 from support.commands import failure, output
 from support.folder_trees import image, write_tree
 
@@ -99,3 +100,24 @@ def test_produced_version_inherits_and_stays_private(capsys, monkeypatch):
     assert receipt["title"] == "Our faces"
     assert newest_terms(capsys) == "CC BY 4.0"
     assert run(["audit", "second"]) == 0
+
+
+def test_produced_version_inherits_the_authors_terms_but_no_other_generators(first, capsys):
+    produce = ("produce", "--count", "2", *SIGNED)
+    plain = output(capsys, *PLAIN[:2], "ours/fake/0.png", *SIGNED, "--terms", "Research only")["link"]
+    portraits = output(capsys, *produce, "--out", "a", "--replaces", plain)["link"]
+    assert newest_terms(capsys).endswith("the author also states: Research only")
+    write_tree("other", {"0.png": image(20), "1.png": image(21)})
+    output(capsys, *produce, "--out", "b", "--images", "other", "--model", "Mine", "--replaces", portraits)
+    assert newest_terms(capsys) == "Research only"
+
+
+def test_strangers_attachment_does_not_keep_a_batch_from_being_removed(capsys, data_dir):
+    Keystore(data_dir / "keys").add("other", PRODUCER, None)
+    write_tree("ours", {"0.png": image(0)})
+    link = output(capsys, *PLAIN)["link"]
+    write_tree("theirs", {"fake/1.png": image(1), "logo.png": image(0)})
+    theirs = ("--batch", "theirs", "--publish-folder", "--register", "fake", "--key", "other", "--wait", "1")
+    output(capsys, "submit", *theirs)
+    assert run(["erase", link, *SIGNED]) == 0
+    assert "would lose 1 of its attachments" in capsys.readouterr().err

@@ -321,7 +321,10 @@ def test_folder_without_the_option_gets_the_right_command(typed):
     assert "one folder or zip archive" in words(typed("submit", "--batch", "a.png", "b.png", code=3))
 
 
-def test_files_that_were_kept_off_the_node_need_a_yes_from_any_path(image_node, capsys):
+def test_files_that_were_kept_off_the_node_need_a_yes_from_any_path(
+    image_node, capsys, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
     write_tree("ours", {"0.png": image(0)})
     output(capsys, *PLAIN, "--no-objects")
     with NodeClient() as node:
