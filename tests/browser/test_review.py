@@ -252,6 +252,7 @@ async def test_fingers_pan_and_pinch_and_cover_only_with_a_new_box(tmp_path):
         browser, picture = await context.new_cdp_session(page), page.locator("#result svg")
         pane = await picture.bounding_box()
         assert pane["width"] == 360
+        assert 0 <= pane["y"] <= 720 - pane["height"]
 
         async def slide(*fingers):
             """Move each finger from one column to another, half way down the photograph."""

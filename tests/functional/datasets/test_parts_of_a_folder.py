@@ -71,9 +71,9 @@ def test_page_shows_the_top_folder_first_and_the_other_files_in_groups(publish):
 @pytest.mark.parametrize(
     "shards", [{}, {"shard-0.zip": zipped({"9.png": image(9)})}], ids=["loose", "shards"]
 )
-def test_page_of_a_set_that_is_hosted_elsewhere_offers_no_fetch(publish, shards):
+def test_page_of_a_set_that_is_hosted_elsewhere_offers_to_fetch_only_its_list(publish, shards):
     write_tree("ours", shards)
     page = page_of(publish("--publish-folder", "--no-objects"))
-    offers = [text in page for text in ("hosts them elsewhere", "facechain fetch", "/faces/user-17")]
-    assert offers == [True, False, False]
+    assert [text in page for text in ("hosts them elsewhere", "/faces/user-17")] == [True, False]
+    assert page.count("facechain fetch") == page.count("This command adds the signed file list")
     assert all(name in page for name in shards)

@@ -114,7 +114,7 @@ def test_a_generator_from_elsewhere_takes_nothing_from_the_run_in_which_it_lies(
     assert terms_of(training) == CELEBA_TERMS
     shutil.rmtree(run / "checkpoints")
     (training,) = records(shutil.copy(other / FILE, run / "other.safetensors"))
-    assert (training.name, training.inputs, terms_of(training)) == ("other", (), None)
+    assert (training.name, training.inputs, terms_of(training)) == ("unnamed model", (), None)
 
 
 @pytest.mark.slow
