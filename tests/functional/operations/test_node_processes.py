@@ -141,7 +141,7 @@ def test_a_peer_of_another_network_is_one_clear_line(network: NetworkRecord, tmp
         ("listen = 7440\n", ("listen", "must be HOST:PORT", "7440")),
         ("listen = \n", ("is not valid TOML", "line 1")),
         ("minig = true\n", ("'minig'", "did you mean")),
-        ("\x00\xff", ("is not UTF-8 text", "0xff")),
+        ("# \xff\n", ("is not UTF-8 text", "0xff")),
     ],
     ids=["type", "syntax", "unknown", "binary"],
 )
