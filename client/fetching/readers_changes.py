@@ -62,16 +62,20 @@ def loses_labels(
     It does if it changes a cell, drops a row that is not about the batch's `stems`, or adds a row for one of the images
     that were already `present`.
     """
-    by_stem = {image_stem(row): row for row in later}
-    if any(stem in present for stem in by_stem.keys() - set(map(image_stem, earlier))):
+    by_name = {_name_of(row): row for row in later}
+    if any(name in present for name in by_name.keys() - set(map(_name_of, earlier))):
         return True
     for row in earlier:
-        if (stem := image_stem(row)) not in stems:
-            return True
-        new = by_stem.get(stem, row)
-        if any(new.get(name) != value for name, value in row.items() if name != FILE_NAME):
+        if (new := by_name.get(_name_of(row))) is None:
+            if image_stem(row) not in stems:
+                return True
+        elif any(new.get(name) != value for name, value in row.items() if name != FILE_NAME):
             return True
     return False
+
+
+def _name_of(row: Row) -> str:
+    return image_stem(row) or str(row[FILE_NAME])
 
 
 def _has(path: Path, data: bytes) -> bool:

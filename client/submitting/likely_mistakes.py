@@ -14,11 +14,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError
 from facechain.client.base.links import batch_link
 from facechain.client.base.versions import newer_version
 from facechain.client.batch.published_folder import matching_names
@@ -103,7 +104,7 @@ async def likely_mistakes(
     ]
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
     saved = await in_thread(_signed_batches, outbox, draft)
-    of_stages += await in_thread(_uploads_kept_files, folder, draft, saved)
+    of_stages += await _uploads_kept_files(client, folder, draft, saved)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
     of_files = [*(LikelyMistake(warning=warning) for warning in erased), *of_stages]
@@ -224,8 +225,8 @@ def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=warning, is_asked_about=False)]
 
 
-def _uploads_kept_files(
-    folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
+async def _uploads_kept_files(
+    client: NodeApi, folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
 ) -> list[LikelyMistake]:
     """Warn if the batch uploads images that earlier batches kept back, from any path."""
     is_uploaded = draft.with_objects and draft.publication is Publication.PUBLISHED
@@ -240,9 +241,20 @@ def _uploads_kept_files(
                     found.update(batch.records().pixel_hashes())
         return found
 
-    kept = pixels_of(with_objects=False).intersection(folder.records.pixel_hashes())
-    if not kept or kept <= pixels_of(with_objects=True):
+    kept = (await in_thread(partial(pixels_of, with_objects=False))).intersection(
+        folder.records.pixel_hashes()
+    )
+    if not kept or kept <= await in_thread(partial(pixels_of, with_objects=True)):
         return []
+    try:
+        if not await client.missing_objects(
+            [item.file_hash for item in folder.records if item.pixel_hash in kept]
+        ):
+            return []
+    except NotFoundError:  # the node stores no images
+        return []
+    except ClientError:
+        pass  # it may lack them
     warning = (
         "the earlier version's files were kept off the node, but this version uploads them, which makes it more "
         "public. To prevent this, pass --no-objects"

@@ -321,17 +321,17 @@ def test_fetch_saves_the_readers_changes_beside_the_folder(lab):
     assert not Path("copy-changes").exists()
     for edit in (OLD, UNKNOWN):
         first.write_bytes(edit.data)
-        table.write_text(edited := "\n".join(map(json.dumps, [*rows, {"file_name": "mine.png"}])))
-        assert "copy-changes/metadata.jsonl" in " ".join(published.fetch(Path("reader"), lab).warnings)
+        table.write_text("\n".join(map(json.dumps, [*rows, {"file_name": "mine.png"}])))
+        assert "copy-changes/images" in " ".join(published.fetch(Path("reader"), lab).warnings)
     assert published.in_copy == [True] * 3
     assert {path.read_bytes() for path in Path("copy-changes/images").iterdir()} == {OLD.data, UNKNOWN.data}
-    assert Path("copy-changes/metadata.jsonl").read_text() == edited
+    assert ("mine.png" in table.read_text(), Path("copy-changes/metadata.jsonl").exists()) == (True, False)
     published.erase(0)
     assert f"copy-changes/images/{first.name}" in " ".join(published.fetch(Path("reader"), lab).warnings)
     assert len(list(Path("copy-changes/images").iterdir())) == 2
     table.write_text(subset := table.read_text().splitlines()[0])
     published.fetch(Path("reader"), lab)
-    assert subset in {path.read_text() for path in Path("copy-changes").glob("metadata*")}
+    assert Path("copy-changes/metadata.jsonl").read_text() == subset
 
 
 def test_negative_answer_says_that_submissions_wait(lab, command):

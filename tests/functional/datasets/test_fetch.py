@@ -335,7 +335,7 @@ def test_group_of_mixed_formats_and_sizes_arrives_over_several_responses(change,
     monkeypatch.setattr("facechain.node.api.handlers.bulk_downloads.RESPONSE_BYTES", 4_000)
     folder = images(Path("plain"))
     (folder / "cat.jpeg").write_bytes(encoded(make_picture(7, side=48).data, format="JPEG"))
-    assert fetch_through(change, submit(folder)).is_complete
+    assert fetch_through(change, submit(folder, yes=True)).is_complete
     assert run(["audit", "faces"]) == 0
     assert set(files("faces").values()) == {path.read_bytes() for path in folder.iterdir()}
     assert sorted(Path(row["file_name"]).suffix for row in table("faces")) == [".jpg", ".png", ".png", ".png"]

@@ -82,7 +82,7 @@ def test_file_that_stays_after_another_batchs_erasure_keeps_its_row(image_node, 
     checkpoint(image_node)
     client.fetch(read_link(later), FACES)
     before = sorted(FACES.rglob("*.png")), list(read_metadata(FACES))
-    assert run(["erase", sample, "--wait", "1", "--yes", "--key", "sam"]) == 0
+    assert run(["erase", sample, "--wait", "1", "--force", "--key", "sam"]) == 0
     checkpoint(image_node)
     assert len(client.fetch(read_link(later), FACES).erased) == 1
     assert (sorted(FACES.rglob("*.png")), list(read_metadata(FACES))) == before
@@ -115,8 +115,9 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(image_
     write_metadata(FACES, rows := [*read_metadata(FACES), {"file_name": "images/ours.png", "sex": "male"}])
     card.write_bytes(card.read_bytes() + b"\n## Our notes\n")
     (FACES / "images/00000000.png").write_bytes(portrait(1))
-    (warning,) = client.fetch(batch.group, FACES).warnings
-    assert warning.endswith("the registered ones: 00000000.png")
+    replaced, saved = client.fetch(batch.group, FACES).warnings
+    assert replaced.endswith("the registered ones: 00000000.png")
+    assert saved.endswith("-changes/images/00000000.png")
     assert list(read_metadata(FACES)) == rows
     assert card.read_bytes().endswith(b"-->\n\n## Our notes\n")
 
@@ -144,10 +145,12 @@ def test_second_fetch_destroys_no_text_of_the_user(image_node, client, name, edi
 def test_second_fetch_renews_its_own_texts_after_a_column_was_removed(image_node, client):
     batch = register(image_node, BATCH, 4)
     client.fetch(batch.group, FACES, count=1)
-    rows = list(read_metadata(FACES))
-    for table in ([row | {"mine": 1} for row in rows], rows):
-        write_metadata(FACES, table)
-        assert client.fetch(batch.group, FACES).warnings == ()
+    write_metadata(FACES, [row | {"mine": 1} for row in read_metadata(FACES)])
+    assert client.fetch(batch.group, FACES).warnings == ()
+    write_metadata(
+        FACES, [{name: row[name] for name in row if name != "mine"} for row in read_metadata(FACES)]
+    )
+    assert client.fetch(batch.group, FACES).warnings == ()
     assert client.audit_batch(FACES).is_exact
 
 

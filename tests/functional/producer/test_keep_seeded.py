@@ -276,7 +276,7 @@ def test_keep_leaves_the_only_copy_until_it_is_uploaded(world, capsys, *, made, 
     assert reason in capsys.readouterr().err
     with world.node("sound") as url:
         encrypt = ["--encrypt"] if "--encrypt" in made else []
-        output(capsys, *submit(OUT / "batch-000001", "--api", url, *encrypt))
+        output(capsys, *submit(OUT / "batch-000001", "--api", url, "--yes", *encrypt))
     world.produce(again, "sound")
     assert list(OUT.glob("batch-*")) == list(world.needed_folders()) == []
 

@@ -423,7 +423,7 @@ def test_keep_never_deletes_the_only_copy_of_a_public_batch(produce, capsys):
     produce("--batches", "1", "--no-objects")
     _, log = produce("--batches", "2", "--keep", "0", "--no-objects", "--private")
     assert (folders(), log.count("--keep did not delete")) == (["batch-000001"], 1)
-    output(capsys, *submit(Path("out/batch-000001")))
+    output(capsys, *submit(Path("out/batch-000001"), "--yes"))
     produce("--batches", "2", "--keep", "0")
     assert folders() == []
 

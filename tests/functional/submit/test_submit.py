@@ -165,21 +165,21 @@ def test_a_node_that_is_down_loses_nothing(
 
 
 def test_what_a_program_left_is_resumed_by_the_command(
-    image_node: ApiThread, data_dir: Path, capsys: Capture
+    image_node: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture
 ) -> None:
+    (tmp_path / "1.png").write_bytes(make_picture(1).data)
     with (
         NodeClient(f"127.0.0.1:{free_ports(1)[0]}", data_dir=data_dir) as client,
         pytest.raises(UnreachableError),
     ):
-        client.submit([make_picture(1).data], key=SUBMITTER)
+        client.submit([tmp_path / "1.png"], key=SUBMITTER)
     code, err = failure(capsys, "submit", "--resume")
     assert (
         code,
         "its key is not known; the batch is kept in the outbox; specify the key with --key" in err,
     ) == (3, True)
-    (receipt,) = output(capsys, "submit", "--resume", "--key", "sam", code=2)["receipts"]
-    assert (receipt["complete"], receipt["images"]) == (True, 1)
-    assert "submit the same list again" in receipt["objects"]["skipped"]
+    (receipt,) = output(capsys, "submit", "--resume", "--key", "sam")["receipts"]
+    assert (receipt["complete"], receipt["images"], receipt["objects"]) == (True, 1, {"sent": 1})
 
 
 def test_a_sequence_number_that_was_taken_meanwhile_is_replaced(
