@@ -2,7 +2,7 @@
 
 Once a file is erased, nodes refuse it from every key. They also refuse any other file with the same pixels from the
 key that registered it, and from that key's successors. Otherwise saving an erased face again would bring it back.
-The node applies that rule. This module only predicts it for the author, and so takes the node's word.
+The node applies that rule. This module only predicts it for the author, and so does not verify the node's answers.
 
 A node reports an erasure only once it is in a block. Until then, the outbox knows those that were sent from here.
 """

@@ -1,9 +1,9 @@
 """Refuses to register images under a model or training data that was withdrawn.
 
 The outbox remembers the stages that a key has signed, and later batches name them again. If such a stage is
-withdrawn, so is every image that names it, from its first moment and for good. A new stage for the same weights or
+withdrawn, every image that names it is withdrawn too, as soon as it is registered. A new stage for the same weights or
 data would get past the withdrawal, so it is refused too. The check guards against the author's mistake, and therefore
-takes the node's word.
+does not verify the node's answers.
 """
 
 from __future__ import annotations

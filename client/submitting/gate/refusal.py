@@ -84,7 +84,7 @@ class DisclosureRefusedError(RefusedError):
 
 
 class PixelsErasedError(DisclosureRefusedError):
-    """A batch has new files with the pixels of erased ones. Signing it would bar those files for every key."""
+    """A batch has new files with the pixels of erased ones. Once it is signed, no key could publish those files."""
 
     code: str = "pixels-erased"
 
