@@ -11,7 +11,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -51,18 +51,19 @@ from facechain.media.marks.generator_model import Model
 from facechain.media.option_advice import OPTIONAL_WATERMARK, spelled_for
 from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir
+from facechain.system.resources import usable_cores
 
 from .gate_for_images import check_marked
 from .mark_and_queue_image import Markable as Markable  # noqa: PLC0414 - exported
-from .mark_and_queue_image import MarkRequest, mark_and_queue
-from .queue import BacklogLimits, BatchKey, ImageQueue, queue_folder
+from .mark_and_queue_image import MarkRequest, UnqueuedImage, mark_image
+from .queue import BacklogLimits, ImageQueue, queue_folder
 from .queue_delivery import QueueKey, QueueSender
 from .recognize_own_images import ASK_SECONDS, OwnImageFinder
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
-    from facechain.media.marks.marker import MarkedImageData, Marker, MarkOptions
+    from facechain.media.marks.marker import Marker, MarkOptions
 
 BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
@@ -81,6 +82,8 @@ class _Resources:
     api: NodeApi
     author: Author
     courier: QueueSender
+    turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(min(usable_cores() + 3, 31)))
+    """Leaves one thread of asyncio's pool free, or questions for the node would time out behind a burst of images."""
 
 
 def _named_data_dir(data_dir: Path | str | None) -> DataDir:
@@ -291,36 +294,36 @@ class AsyncMarkingClient:
         def ask_node(question: Callable[[NodeApi], Coroutine[Any, Any, bool]]) -> bool:
             return asyncio.run_coroutine_threadsafe(question(parts.api), loop).result(2 * ASK_SECONDS)
 
-        def check(kind: BatchKey, marked: MarkedImageData) -> None:
-            gate = check_marked(
-                parts.api,
-                Outbox.of(self._data_dir),
-                parts.author,
-                image,
-                marked,
-                kind=kind,
-                disclose=request.disclose,
-            )
-            asyncio.run_coroutine_threadsafe(gate, loop).result()
-
-        def work() -> MarkedImage:
+        def work() -> UnqueuedImage | MarkedImage:
             from facechain.media.marks.manifest_builder import Origin
 
             with _client_errors():
                 origin = Origin(network=parts.author.network_id, author=self._key.public, model=request.model)
                 own = OwnImageFinder(parts.queue.folder, self._key.public, ask_node, parts.queue)
                 marker = parts.marker.using(origin, request.options).recognizing(own)
-                return mark_and_queue(
+                return mark_image(
                     image,
                     request,
                     marker,
                     parts.queue,
-                    check=check,
                     limits=self._limits,
                     keep_references=self._keep_references,
                 )
 
-        marked = await in_thread(work)
+        async with parts.turns:
+            marked = await in_thread(work)
+        if isinstance(marked, UnqueuedImage):
+            with _client_errors():
+                await check_marked(
+                    parts.api,
+                    Outbox.of(self._data_dir),
+                    parts.author,
+                    image,
+                    marked.marked,
+                    kind=marked.entry.kind,
+                    disclose=request.disclose,
+                )
+            marked = await in_thread(marked.enqueue, parts.queue, self._limits)
         await parts.courier.sign_in_advance()
         if reason := parts.courier.missing_role or parts.courier.withdrawal_of(request.model):
             return replace(marked, notes=(*marked.notes, f"Its registration is on hold: {reason}."))

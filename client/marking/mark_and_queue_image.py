@@ -87,20 +87,36 @@ class _CheckedImage:
     """
 
 
-def mark_and_queue(
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnqueuedImage:
+    """A marked file that nobody may have yet, because its registration is not queued."""
+
+    marked: MarkedImageData
+    entry: QueuedImage
+    result: MarkedImage
+    repeatable: RepeatableRequest | None
+
+    def enqueue(self, queue: ImageQueue, limits: BacklogLimits) -> MarkedImage:
+        """Queue the registration safely on disk, and return the file."""
+        with queue.transaction() as db:
+            if self.repeatable is not None:
+                if earlier := self.repeatable.earlier_result(db, now_ms()):  # it finished meanwhile
+                    return earlier
+                self.repeatable.keep(db, self.result, now_ms())
+            queue.insert(db, self.entry, limits, now_ms=now_ms())
+        return self.result
+
+
+def mark_image(
     image: Markable,
     request: MarkRequest,
     marker: Marker,
     queue: ImageQueue,
     *,
-    check: Callable[[BatchKey, MarkedImageData], object],
     limits: BacklogLimits,
     keep_references: bool,
-) -> MarkedImage:
-    """Label an image as AI-generated, and return the new file once its registration is safely queued on disk.
-
-    `check` may refuse the marked file before it is queued.
-    """
+) -> UnqueuedImage | MarkedImage:
+    """Label an image as AI-generated. For a repeated request, return the earlier result, which is queued already."""
     checked, repeatable = _check(marker, image, request.format, request.quality), None
     if request.idempotency_key:
         repeatable = RepeatableRequest(
@@ -124,7 +140,6 @@ def mark_and_queue(
             seed, number = marked.seed, split_code(marked.watermark)[1]
     if marked.is_composite:  # the marker may have found the watermark of a composite in the pixels
         kind = replace(kind, is_composite=True)
-    check(kind, marked)
     entry = _entry(marked, kind, seed, number, keep_references=keep_references)
     result = MarkedImage(
         data=marked.data,
@@ -134,13 +149,7 @@ def mark_and_queue(
         watermark=None if marked.lacks_watermark else code,
         notes=marked.notes,
     )
-    with queue.transaction() as db:
-        if repeatable is not None:
-            if earlier := repeatable.earlier_result(db, now_ms()):  # the same request finished meanwhile
-                return earlier
-            repeatable.keep(db, result, now_ms())
-        queue.insert(db, entry, limits, now_ms=now_ms())
-    return result
+    return UnqueuedImage(marked=marked, entry=entry, result=result, repeatable=repeatable)
 
 
 def _entry(

@@ -226,6 +226,12 @@ def test_threads_and_clients_share_one_batch_for_each_model_and_size(connect, tm
     assert len({(claim.batch, claim.record) for claim in claims}) == 40
 
 
+async def test_more_images_at_once_than_asyncio_has_threads_are_all_marked(node, connect):
+    async with connect(node, AsyncMarkingClient) as client:
+        marked = await asyncio.gather(*(client.mark(TINY, "m", watermark=False) for _ in range(40)))
+    assert len({item.file_hash for item in marked}) == 40
+
+
 async def test_a_batch_goes_out_by_itself_after_a_block_interval(connect, tmp_path):
     with start_node(tmp_path, spacing_ms=300) as node:
         node.node.blocks_after_submit = 1
