@@ -10,6 +10,7 @@ import ast
 import math
 import re
 import struct
+import unicodedata
 from contextlib import suppress
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -23,6 +24,11 @@ from .people import ID_BYTES, PERSON_ID
 
 _TRUTH: Final = {"yes": True, "true": True, "no": False, "false": False}
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
+_FORMATTED: Final = re.compile(
+    r"(?P<whole>-?(?:\d{1,3}(?P<group>[ ,.'])\d{3}(?:(?P=group)\d{3}){0,5}|\d{0,18}))"
+    r"(?:[.,](?P<fraction>\d{1,40}))? ?(?P<percent>%)?"
+)
+"""Matches a number in a spreadsheet's display format: `1,234.5`, `1 234,5`, `25%` or `.5`."""
 _PERSON_ID: Final = re.compile(f"[0-9a-f]{{{2 * ID_BYTES}}}")
 _LITERAL_CHARACTERS_MAX: Final = 2**16
 """Limit of a list or object in Python's notation, whose parser takes a hundred times that in memory."""
@@ -37,7 +43,8 @@ def is_same_value(cell: object, label: object, *, ignores_case: bool = False) ->
     if isinstance(label, bool):
         return _has_truth(cell, truth=label)
     if isinstance(label, int | float):
-        return (number := _number(cell)) is not None and number in (label, _single_precision(label))
+        number = _number(cell)
+        return (_formatted_number(cell) if number is None else number) in (label, _single_precision(label))
     structure = _structure(cell)
     if isinstance(label, dict) and isinstance(structure, dict):
         return all(is_same_value(structure.get(key), label.get(key)) for key in {*label, *structure})
@@ -61,6 +68,19 @@ def is_in_terms_of(cell: object, column: str, label: object) -> bool:
 def is_of_same_kind(cell: object, label: object) -> bool:
     """Return whether a cell and a label are both numbers, both truth values, both structures, or both other text."""
     return not _is_empty(cell) and _kind(cell) == _kind(label)
+
+
+def may_replace(cell: object, label: object) -> bool:
+    """Return whether a cell states something else than its label, supposing that its column is a copy of the label.
+
+    An empty cell states nothing, and a fraction in place of a truth value is a probability.
+    """
+    if _is_empty(cell) or is_same_value(cell, label):
+        return False
+    if label is None:
+        return cell not in ("None", ".")  # what Python and Stata print for a missing value
+    is_fraction = (number := _number(cell)) is not None and 0 < number < 1
+    return not (is_fraction and _truth(label) is not None)
 
 
 def json_readings(cell: object, *, is_text: bool) -> list[object]:
@@ -145,6 +165,16 @@ def _number(cell: object) -> int | float | None:
     if isinstance(cell, bool) or not isinstance(cell, int | float):
         return None
     return cell if abs(cell) < 2**1_000 else None
+
+
+def _formatted_number(cell: object) -> float | None:
+    found = (
+        _FORMATTED.fullmatch(unicodedata.normalize("NFKC", cell).strip()) if isinstance(cell, str) else None
+    )
+    if found is None or not (found["whole"].lstrip("-") or found["fraction"]):
+        return None
+    whole = found["whole"].replace(found["group"] or " ", "")
+    return float(f"{whole}.{found['fraction'] or 0}e{-2 if found['percent'] else 0}")
 
 
 def _single_precision(label: float) -> float:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import chain, islice, product
+from itertools import chain, filterfalse, islice, product
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
@@ -15,7 +16,13 @@ from facechain.client.base.errors import ClientError
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.chain_labels import PartLabels
 from facechain.media.dataset.label_digest import LabelHashes
-from facechain.media.dataset.label_values import is_in_terms_of, is_of_same_kind, is_same_value, json_readings
+from facechain.media.dataset.label_values import (
+    is_in_terms_of,
+    is_of_same_kind,
+    is_same_value,
+    json_readings,
+    may_replace,
+)
 from facechain.media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.people import PERSON_ID
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels
@@ -38,6 +45,9 @@ COPIED_LABELS_MIN: Final = 3
 """With fewer labels, a user's own table can have all their names by chance."""
 READINGS_MAX: Final = 256
 """CSV does not say whether a cell is a number or text. This many combinations are tried against a row's hash."""
+
+_Column = tuple[str, str]
+"""A label's name, and the name of a table that has a column of that name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,8 +82,10 @@ class Fit:
     checked: set[str] = field(default_factory=set)
     tables: set[str] = field(default_factory=set)
     """The tables in which labels were compared."""
-    skipped: set[str] = field(default_factory=set)
-    """The columns that have a label's name and values of another kind, each with its table."""
+    skipped: dict[_Column, str] = field(default_factory=dict)
+    """The cells that have a label's name and a value of another kind, with what differs if their column is a copy."""
+    agreeing: dict[_Column, bool] = field(default_factory=dict)
+    """The cells that state their label, and whether they are also of its kind, which 1 for true is not."""
     obstacles: list[tuple[LabelTable, str]] = field(default_factory=list)
     """A sentence on each table that has registered labels which could not be compared."""
 
@@ -81,6 +93,44 @@ class Fit:
         """Add a difference, unless another table has the same."""
         if text not in self.differences:
             self.differences = f"{self.differences}; {text}" if self.differences else text
+
+
+class _MixedColumns:
+    """Tells a copy of a label with some replaced cells from a user's own column of the same name.
+
+    One cell of another kind could be either, so this is decided when all rows have been compared.
+    """
+
+    def __init__(self) -> None:
+        self._agreeing = Counter[_Column]()
+        self._agreeing_in_kind: set[_Column] = set()
+        self._differences: defaultdict[_Column, dict[str, str]] = defaultdict(dict)
+
+    def add(self, image: str, fit: Fit) -> None:
+        for column, is_of_kind in fit.agreeing.items():
+            self._agreeing[column] += 1
+            if is_of_kind:
+                self._agreeing_in_kind.add(column)
+        for column, difference in fit.skipped.items():
+            differences = self._differences[column]
+            if difference:
+                differences[image] = difference
+
+    def changed(self) -> dict[str, str]:
+        """Return what differs in the replaced cells of the copies, by image."""
+        copies = filter(self._is_changed_copy, self._differences)
+        return {image: text for column in copies for image, text in self._differences[column].items()}
+
+    def not_compared(self) -> list[str]:
+        """Return the other columns that have cells of another kind, each with its table."""
+        others = filterfalse(self._is_changed_copy, self._differences)
+        return [f"{name:.40} in {table}" for name, table in others]
+
+    def _is_changed_copy(self, column: _Column) -> bool:
+        """A rating of 0 or 1 matches a truth value by chance, so such matches count only as a majority."""
+        if not (replaced := len(self._differences[column])):
+            return False
+        return column in self._agreeing_in_kind or self._agreeing[column] > replaced
 
 
 class LabelComparison:
@@ -101,8 +151,8 @@ class LabelComparison:
         }
         self._checked: set[str] = set()
         self._tables: set[str] = set()
-        self._skipped: set[str] = set()
-        self.changed: dict[str, str] = {}
+        self._mixed = _MixedColumns()
+        self._changed: dict[str, str] = {}
         self.has_rows = False
 
     async def find_published(
@@ -193,24 +243,30 @@ class LabelComparison:
                 is_comparable = is_word or is_in_terms_of(cell, name, label)
             else:
                 is_comparable = is_plausible
+            column, is_registered = (name, table.shown_name), name in registered
             if not is_comparable:
-                fit.skipped.add(f"{name:.40} in {table.shown_name}")
+                # Beside the words of a portrait's label, annotators use their own, such as `unknown`.
+                is_replaced = not (is_registered and isinstance(label, str)) and may_replace(cell, label)
+                fit.skipped[column] = (
+                    _difference(name, cell, label, is_registered=is_registered) if is_replaced else ""
+                )
                 continue
             fit.checked.add(name)
             fit.tables.add(table.shown_name)
             if not is_same:
-                shown = name if name in registered else f"{name!r:.40}"
-                fit.differ(f"{shown} is {cell!r:.40} instead of {label!r:.40}")
+                fit.differ(_difference(name, cell, label, is_registered=is_registered))
+            elif label is not None:
+                fit.agreeing[column] = is_of_same_kind(cell, label)
 
     def note(self, name: str, rows: Sequence[LabelRow], fit: Fit) -> None:
         """Count the result of `compare` for the image `name`."""
         self.has_rows |= bool(rows)
         self._checked |= fit.checked
         self._tables |= fit.tables
-        self._skipped |= fit.skipped
+        self._mixed.add(name, fit)
         self._columns |= fit.columns
         if fit.differences:
-            self.changed.setdefault(name, fit.differences)
+            self._changed.setdefault(name, fit.differences)
 
     def result(self, *, problems: Iterable[str], not_compared: Iterable[str], is_missing: bool) -> LabelCheck:
         """Return all findings, with further ones of the caller."""
@@ -219,6 +275,7 @@ class LabelComparison:
             f"{table} points `datasets` to {path:.200}, which is not an image in this data set"
             for table, path in tables.leading_out[:CHANGES_NAMED]
         ]
+        changed = self._mixed.changed() | self._changed
         respelled = set(map(column_key, self._checked))
         return LabelCheck(
             checked=tuple(name for name in self._columns if name in self._checked),
@@ -227,11 +284,11 @@ class LabelComparison:
                 for name in self._columns
                 if name not in self._checked and column_key(name) not in respelled
             ),
-            changed=self.changed,
-            problems=(*problems, *leading_out, *self._other_class_names(), *_describe(self.changed)),
+            changed=changed,
+            problems=(*problems, *leading_out, *self._other_class_names(), *_describe(changed)),
             is_missing=is_missing,
             not_compared=tuple(
-                sorted({*not_compared, *tables.unusable, *tables.undecodable, *self._skipped})
+                sorted({*not_compared, *tables.unusable, *tables.undecodable, *self._mixed.not_compared()})
             ),
             tables=tuple(sorted(self._tables)),
             undecodable={name: error.message for name, error in tables.undecodable.items()},
@@ -301,6 +358,11 @@ class LabelComparison:
                 except FileRejected as error:
                     reason = error.message
         return reason
+
+
+def _difference(name: str, cell: object, label: object, *, is_registered: bool) -> str:
+    shown = name if is_registered else f"{name!r:.40}"
+    return f"{shown} is {cell!r:.40} instead of {label!r:.40}"
 
 
 def _is_copy(values: Mapping[str, object], labels: Mapping[str, object]) -> bool:

@@ -65,6 +65,24 @@ def test_authors_table_passes_until_a_label_changes():
 
 
 @pytest.mark.usefixtures("_registered")
+def test_cell_of_another_kind_fails_in_a_copied_column_and_passes_in_ones_own(capsys):
+    for scores, code in (
+        (("high", "NA", "1,5"), 2),
+        (("0,25", "0,7", "1,5"), 2),
+        (("25%", "", "1,50"), 0),
+        (("", "", "1,5"), 0),
+        (("low", "NA", "high"), 0),
+    ):
+        rows = (f"{name};{score}\n" for name, score in zip(NAMES, scores, strict=True))
+        (THEIRS / "labels.csv").write_bytes(("file;score\n" + "".join(rows)).encode())
+        assert run(["audit", "theirs"]) == code, scores
+    capsys.readouterr()
+    Path("batch/mine.csv").write_text("file,cluster\n00000000.png,0\n00000001.png,first\n")
+    assert run(["audit", "batch"]) == 2
+    assert "image 00000001 were changed: cluster is 'first' instead of 0" in report(capsys)
+
+
+@pytest.mark.usefixtures("_registered")
 def test_undecodable_label_table_is_inconclusive_and_an_unrelated_one_passes(capsys):
     (THEIRS / "notes.csv").write_bytes("file;by\ninvoice.pdf;Dvořák\núčtenka.jpg;Dvořák\n".encode("cp1250"))
     assert run(["audit", "theirs"]) == 0
