@@ -227,8 +227,8 @@ def _open_producer(
     api: str | None = None,
 ) -> "Iterator[BatchProducer]":
     """Open the producer, and show progress while its release filter is built."""
+    options = replace(options, store_url=schedule.store_url(options.store_url))
     setup = options.setup(data_dir, key, api=api, begun_with=schedule.stopped_generator(out))
-    schedule.check_store(setup.store, data_dir)
     description = setup.describe(out)
     if options.batch.no_objects:
         schedule.check_without_upload(description, is_encrypted=options.batch.encrypt)

@@ -34,7 +34,6 @@ from facechain.cli.errors import (
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.system.data_dir import DataDir
 from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
@@ -42,7 +41,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.request import SubmitRequest
     from facechain.client.submitting.unattended import UnattendedSubmitter
     from facechain.gan.batch.description import BatchDescription
-    from facechain.gan.batch.imagestore import ImageStore
     from facechain.gan.batch.producer import BatchProducer
     from facechain.gan.batch.rounds import Round
 
@@ -91,23 +89,11 @@ class Schedule:
 
         return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
 
-    def check_store(self, store: ImageStore | None, data_dir: DataDir) -> None:
-        """Refuse `--keep` if it would delete the files that were uploaded to a node."""
-        from facechain.node.maintenance.backups.non_store_files import image_store_of
+    def store_url(self, given: str | None) -> str | None:
+        """Return where the images are stored if `--store` is `given`."""
+        from facechain.gan.batch.rounds import rounds_store_url
 
-        if self.keep is None or store is None:
-            return
-        if store.folder is None:
-            is_nodes = store.url.rstrip("/") == (image_store_of(data_dir) or "").rstrip("/")
-        else:
-            beside = (DataDir(root=folder.parent) for folder in (store.folder, store.folder.resolve()))
-            nodes = (data_dir, *(other for other in beside if other.genesis_file.exists()))
-            is_nodes = any(store.folder.resolve() == node.objects.resolve() for node in nodes)
-        if is_nodes:
-            raise RefusedError(
-                "--store is a node's own image store, so --keep would delete the files that the node serves",
-                advice="leave out --store, or choose another one",
-            )
+        return rounds_store_url(given) if self.repeats and given else given
 
     def check_without_upload(self, description: BatchDescription, *, is_encrypted: bool) -> None:
         """Refuse `--no-objects` if `--keep` would then delete the only copy of batches that others are to get."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import errno
 import gc
+import posixpath
 import re
 import shutil
 import time
@@ -48,6 +49,7 @@ FORMAT: Final = "facechain-rounds-1"
 STATE_FILE: Final = ROUNDS_FILE
 LOCK_FILE: Final = ".lock"
 DELETING_FOLDER: Final = ".deleting"
+STORE_SUBFOLDER: Final = "rounds"
 RETRY_SECONDS_MIN: Final = 1.0
 RETRY_SECONDS_MAX: Final = 30.0
 REMINDER_SECONDS: Final = 600.0
@@ -62,6 +64,18 @@ _ROUND_NAME: Final = re.compile(r"batch-([0-9]{6}|[1-9][0-9]{6,})")
 
 ReceiptT = TypeVar("ReceiptT")
 ResultT = TypeVar("ResultT")
+
+
+def rounds_store_url(url: str) -> str:
+    """Return the place for the rounds' images in the image store that a user has chosen.
+
+    That store may be a node's, which names its files in the same way and cannot be recognised from outside. No node
+    uses this subfolder, so deleting a round's images there never takes a file from one.
+    """
+    if "://" not in url:
+        return posixpath.join(url, STORE_SUBFOLDER)
+    # The path ends at a query or, in a chain such as `simplecache::s3://…`, with the first link that has one.
+    return re.sub(r"(://.*?)/?(?=\?|::\w+://|$)", rf"\1/{STORE_SUBFOLDER}", url, count=1)
 
 
 @dataclass(frozen=True, slots=True)

@@ -496,7 +496,23 @@ def test_deleted_portraits_without_files_are_fetched_by_the_logged_id(capsys, tm
     assert len(list(Path("hourly/images").iterdir())) == 4
 
 
-def test_keep_refuses_the_store_of_a_node(capsys, data_dir):
-    command = ("produce", *COMMAND[3:], "--batches", "1", "--keep", "1", "--store", str(data_dir / "objects"))
-    assert run(command) == 5
-    assert "own image store" in capsys.readouterr().err
+def test_keep_deletes_only_its_own_copies_from_the_store_of_a_node(produce, tmp_path):
+    store = tmp_path / "objects"
+    produce("--batches", "2", "--keep", "1", "--store", str(store))
+    assert len(list(store.glob("??/*"))) == 8
+    assert sorted(path.name for path in store.glob("rounds/*/*")) == written()
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "s3://bucket{}",
+        "s3://bucket/a{}?token=1",
+        "simplecache::s3://bucket{}",
+        "dir://a{}::s3://bucket",
+        "a?b{}",
+    ],
+)
+def test_rounds_get_a_subfolder_of_any_store(url):
+    for ending in ("", "/"):
+        assert rounds.rounds_store_url(url.format(ending)) == url.format("/rounds")
