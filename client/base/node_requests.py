@@ -219,7 +219,7 @@ class NodeSession:
         return self._line.upload_size
 
     async def check_version(self) -> None:
-        """Raise a ClientError if the node is older than release 0.15.0. This precedes every signature and upload."""
+        """Raise a ClientError if the node is too old for this client. This precedes every signature and upload."""
         if not self._line.is_supported:
             version = self._note_version(await self.get(STATUS_PATH))
             if not self._line.is_supported:

@@ -121,7 +121,7 @@ def _digest_if_sized(
 
 
 def _revealing_files(tree: FolderSource | ZipSource) -> list[str]:
-    """Return the records and reports of an earlier release that have the plain digest of faces which may be private.
+    """Return the older records and reports that have the plain digest of faces which may be private.
 
     Only a stage file shows that a digest is not that of the generator's training data. Files such as
     `evaluation.json` are therefore found only if the folder also has a stage file with the same digest.

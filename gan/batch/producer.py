@@ -174,7 +174,7 @@ class BatchProducer:
             yield producer._with_clusters(clusters)._complete_or_repair(run, on_progress)  # noqa: SLF001 - an instance of this class
 
     def _complete_or_repair(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
-        """Complete the run. If a repair gives another batch or none, try the rules of earlier releases in turn.
+        """Complete the run. If a repair gives another batch or none, try the earlier filters and defaults in turn.
 
         A finished folder does not record its filter's version, nor which of its options were defaults.
         """

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 ASSETS = Path(__file__).parents[1] / "assets"
 EARLIER = ASSETS / "earlier"
-"""Folder with the generators of earlier releases, named by hash, so that their images can still be reproduced."""
+"""Folder with the former built-in generators, named by hash, so that their images can still be reproduced."""
 SAFETENSORS_FILE: Final = "generator.safetensors"
 DEFAULT_GENERATOR: Final = PORTRAITS.name
 BUILT_IN: Final = {generator.name: generator.file for generator in GENERATORS}
@@ -212,7 +212,7 @@ def find_generator(source: str | Path) -> Path:
 
 
 def find_built_in(digest: bytes) -> Path | None:
-    """Return the file of the generator with this SHA-256, if this or an earlier release shipped it."""
+    """Return the file of the generator with this SHA-256, if it is a current or former built-in one."""
     current = (path for path in BUILT_IN.values() if path.is_file() and file_digest(path) == digest)
     return next(EARLIER.glob(f"{digest.hex()}.*"), None) or next(current, None)
 

@@ -252,7 +252,7 @@ class ReferenceFaces:
         return [faces]
 
     def earlier_forms(self) -> Iterator[Self | None]:
-        """Yield the filters that earlier releases built for the same command, the newest first. None is no filter."""
+        """Yield the filters that an older batch of the same command may have, the newest first. None is no filter."""
         if self.is_default:
             yield None
         rules = ReadingRules.SECOND if self.rules is ReadingRules.THIRD else self.rules

@@ -56,8 +56,8 @@ def check_evaluation(
     training.
 
     Raises:
-        ReportError: the JSON or the records name another generator, or the evaluation is from a release that
-            wrote no confidence intervals.
+        ReportError: the JSON or the records name another generator, or the evaluation has no confidence
+            intervals.
     """
     trained = _trained_generator(stages)
     if trained is not None and trained != generator:

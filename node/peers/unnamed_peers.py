@@ -1,7 +1,7 @@
 """Keeps an upgrade from silently cutting a closed node off from its network.
 
-Up to 0.15.0, a node whose API is closed to visitors admitted every peer, so its settings may name none of those that
-it depends on. Its first start after the upgrade stops, and leaves the choice to the operator.
+A node whose API is closed to visitors admits only named peers. If its store dates from before that rule, its settings
+may name none of those that it depends on. Its first start then stops, and leaves the choice to the operator.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Gets a node's checkpoints, with what shows whether they descend from the auditor's own.
 
-A node of this release sends all of that in one answer. With an earlier one, block headers take the place of the
-proof of descent. `consensus.audit.chain_choice` decides what follows from it.
+A node sends all of that in one answer. If the answer has no proof of descent, block headers take its place.
+`consensus.audit.chain_choice` decides what follows from it.
 """
 
 from __future__ import annotations
