@@ -16,7 +16,7 @@ from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.links import batch_link
-from facechain.client.base.versions import versions_of
+from facechain.client.base.versions import newer_version, versions_of
 from facechain.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
 from facechain.client.submitting.key_rotation_lookup import is_administrator
 from facechain.client.submitting.upkeep.lost_batches import batches_with, warn_of_lost_links
@@ -64,6 +64,10 @@ _MODEL_MAY_STAY: Final = (
     "If another batch publishes the same model, run `facechain erase LINK --attachments --key KEY` with that "
     "batch's link"
 )
+_CURRENT_VERSION: Final = (
+    "It is the newest version, so keep its attachments unless one of them must go too. In that case, repeat this "
+    "command with its id, and publish a corrected version"
+)
 _LABELS_GO: Final = (
     "nodes will also delete the published labels of batch {batch}, for all its images. To publish the labels of "
     "the remaining images again, produce a new batch from those images with --publish-labels"
@@ -103,23 +107,26 @@ async def _copies_that_stay(client: NodeApi, outbox: Outbox, batch: bytes) -> li
     own, warnings = None, []
     with suppress(ClientError, FileRejected):
         own = await _attached_files(client, outbox, batch)
-    versions = await _all_versions(client, batch)
+    versions, newest = await _all_versions(client, batch), await newer_version(client, batch)
     for other in dict.fromkeys((*versions, *await _with_same_image(client, batch))):
+        is_current = newest is not None and other == newest.batch
         try:
             files = {} if other == batch else await _attached_files(client, None, other) or {}
         except (ClientError, FileRejected) as error:
+            advice = f"To delete them, run `facechain erase {other.hex()} --attachments --key KEY`"
             warnings.append(
                 f"batch {other.hex()} may still have attachments, but they could not be listed: {error.message}. "
-                f"To delete them, run `facechain erase {other.hex()} --attachments --key KEY`"
+                f"{_CURRENT_VERSION if is_current else advice}"
             )
             continue
         is_shared = own is None or own.keys() & files.keys() or {*own.values()} & {*files.values()}
         if files and (other in versions or is_shared):
             counted, link = counted_files(sorted(files)), quote_url(str(await batch_link(client, other)))
             names = ", ".join(name if count == 1 else f"{name} ({count:,})" for name, count in counted)
+            advice = f"To delete those too, run `facechain erase {link} --attachments --key KEY`"
             warnings.append(
-                f"batch {other.hex()} has its own attachments, which still include {names}. To delete those "
-                f"too, run `facechain erase {link} --attachments --key KEY`"
+                f"batch {other.hex()} has its own attachments, which still include {names}. "
+                f"{_CURRENT_VERSION if is_current else advice}"
             )
     return warnings
 

@@ -265,6 +265,16 @@ def test_erasing_attachments_names_the_versions_that_still_have_them(typed, caps
     assert "warning" not in typed(*meant(text.replace("KEY", "sam")), "--wait", "1")
 
 
+def test_erasing_old_attachments_suggests_no_command_for_the_newest_version(typed, capsys):
+    write_tree("ours", FACES | {"staff.csv": b"salaries"})
+    first = output(capsys, *PUBLISH)["link"]
+    write_tree("ours", {"staff.csv": b"names"})
+    output(capsys, *PUBLISH, "--replaces", first)
+    text = words(typed("erase", first, "--attachments", *SIGNED))
+    assert "staff.csv. It is the newest version" in text
+    assert "facechain erase" not in text
+
+
 def test_python_client_is_refused_and_can_choose(typed):
     folder = write_tree("ours", MIXED)
     with NodeClient() as node:
