@@ -22,6 +22,7 @@ from facechain.media.formats.chunks import (
 from facechain.media.formats.identification import JPEG, PNG, TIFF, WEBP, Format, format_of
 from facechain.media.metadata.blocks import (
     EXIF_NAME,
+    GIF_XMP,
     MetadataBlock,
     MetadataKind,
     Splice,
@@ -61,6 +62,16 @@ def put_packet(data: bytes, packet: bytes) -> bytes:
     found = format_of(data)
     put = None if found is None else PACKET_INSERTERS.get(found)
     return data if put is None else put(data, packet)
+
+
+def gif_with_packet(data: bytes, packet: bytes) -> bytes:
+    """Return a GIF that was just encoded, with `packet` in an application extension before its last byte.
+
+    The descending bytes after the packet lead a decoder to the extension's end, wherever it begins to read them.
+    """
+    return b"".join(
+        (b"GIF89a", data[6:-1], GIF_XMP, packet, b"\x01", bytes(range(255, -1, -1)), b"\0", data[-1:])
+    )
 
 
 def _in_png(data: bytes, packet: bytes) -> bytes:

@@ -1,11 +1,13 @@
 """Every way of publishing treats real faces, a sheet of them, and anonymised photographs alike."""
 
+import io
 import json
 import shutil
 from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
 from facechain.client import ClientError, NodeClient
@@ -204,6 +206,13 @@ def test_the_node_is_asked_about_no_refused_crop(way, form, typed, monkeypatch):
     monkeypatch.setattr(NodeApi, "call", recording)
     typed(*COMMANDS[way](FORMS[form](file)), code=5)
     assert [path for path in asked if path.startswith(("/v1/images", "/v1/look-ups", "/v1/objects"))] == []
+
+
+def test_a_copy_of_an_anonymised_gif_is_not_published(typed):
+    Image.open(io.BytesIO(image(1, side=64))).save(write_tree("photos", {"a.gif": b""}) / "a.gif")
+    anonymize_files("photos", "ours", ALIGNED)
+    write_tree("copy", {"1.gif": Path("ours/a.gif").read_bytes()})
+    assert "anonymised" in typed(*COMMANDS["publish folder"]("copy"), code=3)
 
 
 def test_a_copy_of_an_anonymised_photograph_is_not_published_as_an_attachment(typed):

@@ -13,7 +13,7 @@ from PIL import Image, ImageCms, PngImagePlugin, features
 from facechain.media.anonymization import anonymize_image
 from facechain.media.anonymization.strip_metadata import PROFILE_UNUSABLE, REDUCED
 from facechain.media.formats.identification import format_of
-from facechain.media.marks.origin_label import PROPERTY
+from facechain.media.marks.origin_label import PROPERTY, OriginLabel, read_origin_label
 from facechain.media.metadata.blocks import find_packets
 from facechain.media.metadata.xmp import properties
 from facechain.media.pixels.limits import ImageRejected
@@ -67,6 +67,12 @@ def test_only_the_pixels_around_the_face_pass_into_the_result(form):
     assert {item.name for packet in find_packets(done.data) for item in properties(packet)} <= {PROPERTY}
     assert np.abs(shown(done.data) - PHOTO)[:, :60].mean() < 4
     assert np.abs(shown(done.data) - PHOTO)[65:105, 95:130].mean() > 10
+
+
+@pytest.mark.parametrize("form", [form for form in FORMS if form != "BMP"])
+def test_result_says_that_it_is_anonymised(form):
+    done = anonymize_image(file_of(PHOTO, form), DETECTOR, replace=False)
+    assert read_origin_label(done.data) is OriginLabel.COVERED_FACES
 
 
 @pytest.mark.skipif(not shutil.which("exiftool"), reason="exiftool is not installed")
