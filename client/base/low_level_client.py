@@ -366,20 +366,17 @@ class NodeApi(NodeSession):
         The result has one entry for each hash. An entry is None if the caller must request that hash's proofs
         separately. If the request is refused, for example by a proxy that allows only GET, every entry is None.
         """
-        from facechain.consensus.base.encoding import as_bytes, as_list, unpack
+        from facechain.consensus.audit.proof_lists import decode_proof_lists
 
+        query, body = {"pieces": "true"}, b"".join(digests)
         try:
             content = await self._request(
-                "POST", "/v1/evidence", body=b"".join(digests), content_type=OCTETS, octets=True
+                "POST", "/v1/evidence", query=query, body=body, content_type=OCTETS, octets=True
             )
         except (NotFoundError, RefusedError):
             return (None,) * len(digests)
         with _decoding("evidence"):
-            found = as_list(unpack(content, max_bytes=MAX_ANSWER_BYTES), "evidence", max_items=len(digests))
-            proofs = [None if item is None else as_list(item, "proofs", max_items=16) for item in found]
-            return tuple(
-                None if item is None else tuple(as_bytes(proof, "proof") for proof in item) for item in proofs
-            )
+            return decode_proof_lists(content, images=len(digests), max_bytes=MAX_ANSWER_BYTES)
 
     async def linked_evidence(self, digest: bytes, claim: int) -> bytes:
         """Download a proof that the image with the hash `digest` is registered, based on the newest final block.

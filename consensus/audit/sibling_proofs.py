@@ -26,6 +26,12 @@ from .state_proof import check_count
 _SHARED_KINDS: Final = frozenset({Kind.STAGE, Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL})
 """The kinds of statement that mean the same for every image of a batch."""
 
+_SOUGHT_BYTES: Final = 16
+"""A search for so few bytes is several times as fast as one for all that follows the record."""
+
+_RUN_LEVELS: Final = 3
+_RUN: Final = 2**_RUN_LEVELS
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SharedProof:
@@ -57,8 +63,9 @@ class SharedProof:
         before, after = self.around_record
         if len(proof) > MAX_EVIDENCE_BYTES or not proof.startswith(before):
             return None
-        own, found, counts = proof[len(before) :].partition(after)
-        if not found or bool(counts) != (self.evidence.counts is not None):
+        end = proof.find(after[:_SOUGHT_BYTES], len(before))
+        own, counts = proof[len(before) : end], proof[end + len(after) :]
+        if not proof.startswith(after, end) or bool(counts) != (self.evidence.counts is not None):
             return None
         header = self.provenance.header
         try:
@@ -68,13 +75,7 @@ class SharedProof:
                 counts and not self._are_absent(counts, item.index, record)
             ):
                 return None
-            merkle.check_inclusion(
-                leaf=merkle.leaf_hash(item.record),
-                index=item.index,
-                size=header.record_count,
-                proof=item.path,
-                root=header.records_root,
-            )
+            _check_inclusion(item, header.record_count, header.records_root)
         except ConsensusError:
             return None
         return Sibling(self, record, item.index, proof)
@@ -102,6 +103,22 @@ class Sibling(NamedTuple):
         return replace(
             first, provenance=provenance, verdict=restate_checks(first.verdict, provenance, subject)
         )
+
+
+def _check_inclusion(item: RecordProof, size: int, root: bytes) -> None:
+    """Do what `merkle.check_inclusion` does, but check the path above each run of eight records only once."""
+    computed, index, path = merkle.leaf_hash(item.record), item.index, item.path
+    if index | (_RUN - 1) >= size or len(path) < _RUN_LEVELS:  # the last run may be incomplete
+        merkle.check_inclusion(leaf=computed, index=index, size=size, proof=path, root=root)
+        return
+    for level, sibling in enumerate(path[:_RUN_LEVELS]):
+        pair = (sibling, computed) if index >> level & 1 else (computed, sibling)
+        computed = merkle.node_hash(*pair)
+    _check_run(leaf=computed, index=index // _RUN, size=-(-size // _RUN), proof=path[_RUN_LEVELS:], root=root)
+
+
+_check_run = lru_cache(maxsize=4_096)(merkle.check_inclusion)
+"""The roots of the runs are the leaves of a tree with the same root. Only checks that passed are remembered."""
 
 
 @lru_cache(maxsize=1024)

@@ -20,6 +20,7 @@ import hashlib
 from bisect import bisect_left
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from .encoding import as_array, as_bytes, pack, split_fixed, unpack
@@ -296,17 +297,28 @@ def _check_path(root: bytes, key: bytes, proof: SparseProof) -> None:
     depth = len(proof.siblings)
     if depth > KEY_BITS:
         raise ProofError("sparse proof depth", expected=f"at most {KEY_BITS}", got=depth)
-    # Without this check, the same leaf bytes could be split into a different key and value hash.
-    sizes = {len(part) for part in (key, *proof.siblings, *(proof.terminal or ()))}
-    if sizes != {HASH_BYTES}:
-        raise ProofError("sparse proof", expected=f"parts of {HASH_BYTES} bytes", got=sorted(sizes))
-    computed = EMPTY if proof.terminal is None else leaf_hash(b"".join(proof.terminal))
-    number = int.from_bytes(key, "big")
-    for sibling in proof.siblings:
-        depth -= 1
-        computed = node_hash(sibling, computed) if number & _BIT[depth] else node_hash(computed, sibling)
+    turns = int.from_bytes(key, "big") >> (KEY_BITS - depth)
+    computed = _root_of(len(key), turns, proof.siblings, proof.terminal)
     if computed != root:
         raise ProofError("sparse proof", expected=f"root {root.hex()}", got=computed.hex())
+
+
+@lru_cache(maxsize=1_024)
+def _root_of(
+    key_bytes: int, turns: int, siblings: tuple[bytes, ...], terminal: tuple[bytes, bytes] | None
+) -> bytes:
+    """Hash a proof up to the root. The lowest bit of `turns` is the deepest turn of the key's path.
+
+    The result is cached, because all absent keys whose paths end at one place have the same proof.
+    """
+    # Without this check, the same leaf bytes could be split into a different key and value hash.
+    sizes = {key_bytes, *map(len, siblings), *map(len, terminal or ())}
+    if sizes != {HASH_BYTES}:
+        raise ProofError("sparse proof", expected=f"parts of {HASH_BYTES} bytes", got=sorted(sizes))
+    computed = EMPTY if terminal is None else leaf_hash(b"".join(terminal))
+    for level, sibling in enumerate(siblings):
+        computed = node_hash(sibling, computed) if turns >> level & 1 else node_hash(computed, sibling)
+    return computed
 
 
 def check_membership(root: bytes, key: bytes, value: bytes, proof: SparseProof) -> None:

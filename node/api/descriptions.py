@@ -68,7 +68,9 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "newest checkpoint that covers the registration. From protocol version 2 onwards, proof files have version 3 or 4, "
     "and `version=1` returns 409 `proof-version`.",
     "post_evidence": "The body contains the hashes, 32 bytes each. The response has one entry per hash: an array of up "
-    "to 16 proof files, oldest first, or nil if you must request the proofs for that hash separately.",
+    "to 16 proof files, oldest first, or nil if you must request the proofs for that hash separately. With "
+    "`pieces=true`, a file may be an array of up to four pieces to join. Each is a byte string, or the number of an "
+    "earlier one that it repeats, counted from 0 among the response's pieces that are byte strings.",
     "get_role_proof": "The proof is anchored at the tip. `role` is `admin`, `producer`, `submitter` or `viewer`.",
     "get_header_proofs": "Returns headers from the height `first` up to the tip, 500 by default, each preceded by its "
     "length as a u32. Pruned heights return 404 `evidence-unavailable`.",

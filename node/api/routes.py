@@ -395,6 +395,13 @@ ROUTES: Final[tuple[Route, ...]] = (
         path="/v1/evidence",
         handler=proofs.post_evidence,
         summary="The proofs of all registrations of up to 64 hashes, as a MessagePack array of arrays",
+        query=(
+            Query(
+                name="pieces",
+                about="whether to send what the proofs share only once",
+                pattern="^(true|false)$",
+            ),
+        ),
         answers=(OCTETS,),
         takes=(OCTETS,),
         errors=(408, 413, 415),

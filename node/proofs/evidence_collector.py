@@ -120,12 +120,13 @@ def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes
     state keeps track of withdrawals and attestations.
     """
     return Counts(
-        withdrawn=_prove(state, Bucket.STAGES, withdrawn_key(batch, index)),
-        attested=_prove(state, Bucket.STAGES, attested_key(batch, index, pixel_hash)),
+        withdrawn=prove_value(state, Bucket.STAGES, withdrawn_key(batch, index)),
+        attested=prove_value(state, Bucket.STAGES, attested_key(batch, index, pixel_hash)),
     )
 
 
-def _prove(state: StateReader, bucket: Bucket, key: bytes) -> EntryProof:
+def prove_value(state: StateReader, bucket: Bucket, key: bytes) -> EntryProof:
+    """Return the value under `key` in a table of the state, or None, with its Merkle proof."""
     return EntryProof(value=state.get(bucket, key), proof=prove_entry(state, bucket, key))
 
 
@@ -250,7 +251,7 @@ class _EvidenceCollector:
         return tuple(reversed(found))
 
     def _entry(self, bucket: Bucket, key: bytes) -> EntryProof:
-        return _prove(self.state, bucket, key)
+        return prove_value(self.state, bucket, key)
 
     def _role(self, key: bytes) -> EntryProof:
         return self._entry(Bucket.ROLES, role_key(SEALING_ROLE, key))

@@ -6,6 +6,8 @@ parts of a proof from the chain.
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from facechain.consensus.audit.proof_file_format import Evidence, RecordProof
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.kv import StateReader
@@ -13,8 +15,9 @@ from facechain.node.index.chain_index import ChainReader, RecordPlace
 
 from .batch_cache import BatchCache, CachedBatch, SharedProofParts
 from .checkpoint_chain import LinkProver
+from .count_proofs import CountProofs
 from .errors import EvidenceUnavailable
-from .evidence_collector import collect_evidence, collect_linked_evidence, prove_counts
+from .evidence_collector import collect_evidence, collect_linked_evidence
 
 
 class ProofFiles:
@@ -27,6 +30,9 @@ class ProofFiles:
         """Use `links` to prove checkpoints and `batches` to cache decoded batches. Each is created if omitted."""
         self._links = links or LinkProver()
         self._batches = batches or BatchCache()
+        self._counts_at = lru_cache(maxsize=2)(
+            lambda _block_hash: CountProofs()
+        )  # the tip and the checkpoint
 
     @property
     def links(self) -> LinkProver:
@@ -43,6 +49,10 @@ class ProofFiles:
         Raises:
             EvidenceUnavailable: no image is registered at `place`, or its block's body was pruned.
         """
+        return b"".join(self.prove_in_pieces(chain, place, linked=linked))
+
+    def prove_in_pieces(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> tuple[bytes, ...]:
+        """Return the file of `prove` in pieces, of which the large ones are the same for other images of the batch."""
         opened = self._batches.open(chain, place.place)
         if opened is None or place.record >= len(opened.records):
             raise EvidenceUnavailable(f"a record at {place}")
@@ -56,15 +66,18 @@ class ProofFiles:
         if is_cacheable and place.record not in opened.named:
             opened.around[linked] = _around(evidence)
             self._batches.keep(place.place, opened)
-        return evidence.encode()
+        return (evidence.encode(),)
 
     def at_hand(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes | None:
         """Return the same proof file as `prove` if it can be assembled from cached parts, otherwise None."""
         opened = self._batches.at_hand(chain, place.place)
-        return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
+        pieces = None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
+        return None if pieces is None else b"".join(pieces)
 
-    def _assemble(self, chain: ChainReader, opened: CachedBatch, index: int, *, linked: bool) -> bytes | None:
-        """Assemble the proof file for image `index` of the batch `opened`, from cached parts.
+    def _assemble(
+        self, chain: ChainReader, opened: CachedBatch, index: int, *, linked: bool
+    ) -> tuple[bytes, ...] | None:
+        """Return the pieces of the proof file for image `index` of the batch `opened`, from cached parts.
 
         Most of a proof file is the same for all images of a batch. Returns None if that part is not cached or
         does not apply to this image. `linked` selects the kind of proof that includes the administrators'
@@ -79,9 +92,9 @@ class ProofFiles:
             if state is None:
                 return None
             pixel_hash = opened.records[index].pixel_hash
-            counts = pack(prove_counts(state, opened.statement.id, index, pixel_hash).values())
+            counts = self._counts_at(around.counted_at).encoded(state, opened.statement.id, index, pixel_hash)
         record = RecordProof(record=opened.records.raw(index), index=index, path=opened.tree.prove(index))
-        return around.before + pack(record.values()) + around.after + counts
+        return around.before, pack(record.values()), around.after, counts
 
     def _state(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
         """Return the ledger state after the block `block_hash`, or None if that state is not readily available.

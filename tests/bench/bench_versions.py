@@ -1,8 +1,8 @@
 """Submit, fetch, verify and audit a set of small images, and audit its fourth version; prints a JSON line.
 
 The set has IMAGES (default 10,000) PNG files of 32x32 pixels, and each version adds one. The figures are each
-command's own processor seconds, the least of ROUNDS (default 3). PROGRAM is the `facechain` of another release. It
-takes turns with this one at the same node, and both must print the same result for every image.
+command's own processor seconds and its elapsed seconds, the least of ROUNDS (default 3). PROGRAM is the `facechain` of
+another release. It takes turns with this one at the same node, and both must print the same result for every image.
 
 Run: PYTHONPATH=tests python tests/bench/bench_versions.py [IMAGES] [ROUNDS] [PROGRAM]
 """
@@ -31,7 +31,7 @@ def write_images(folder, numbers):
 
 
 class Lab:
-    """A single server, the programs that use it, and the least processor time of each task."""
+    """A single server, the programs that use it, and the least times of each task."""
 
     def __init__(self, root, node, programs):
         self.root, self.node, self.programs = root, node, programs
@@ -43,7 +43,8 @@ class Lab:
         )
         printed, times = timed([*self.programs[name], *words], self.node, variables=variables, cwd=self.root)
         own = round(times["cpu_seconds"] - times["node_cpu_seconds"], 2)
-        self.seconds[task][name] = min(own, self.seconds[task].get(name, own))
+        for label, seconds in ((name, own), (f"{name}, elapsed", times["seconds"])):
+            self.seconds[task][label] = min(seconds, self.seconds[task].get(label, seconds))
         return printed
 
     def publish(self, name, task, folder, *words):

@@ -6,7 +6,7 @@ import pytest
 
 from facechain.client import NodeClient
 from facechain.consensus.audit.evidence_verification import Subject
-from facechain.consensus.audit.judgement import TrustAnchors, judge_claim
+from facechain.consensus.audit.judgement import Result, TrustAnchors, judge_claim
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.audit.sibling_proofs import SharedProof
 from facechain.consensus.params import DRAFTS
@@ -46,3 +46,32 @@ def test_shortcut_agrees_with_full_verification(version):
                 )
                 is None
             )
+
+
+@pytest.mark.parametrize("size", [8, 9, 16, 21])
+def test_each_record_needs_its_whole_path_and_its_own_counts(size):
+    """The caches of the node and the auditor are warm from the honest proofs when the forged ones arrive."""
+    payload, header = make_batch(size)
+    hashes = list(payload.records.pixel_hashes())
+    with ApiThread(make_genesis(version=max(DRAFTS))) as node, NodeClient(node.url) as client:
+        put(node, Retract(target=put(node, payload, header), record=3, reason="bad"))
+        proofs = [proof for (proof,) in client.ask(lambda api: api.all_evidence(hashes))]
+    decoded = [Evidence.decode(proof) for proof in proofs]
+    own = TrustAnchors(block=decoded[0].anchor.hash)
+    results = [judge_claim(item, Subject(), own).result for item in decoded]
+    assert results == [Result.WITHDRAWN if index == 3 else Result.VERIFIED for index in range(size)]
+    shared = SharedProof.of(decoded[0], judge_claim(decoded[0], Subject(), own))
+    assert [shared.check(*pair) is None for pair in zip(proofs, hashes, strict=True)] == [
+        index == 3 for index in range(size)
+    ]
+    for item, digest in zip(decoded, hashes, strict=True):
+        index, path = item.record.index, item.record.path
+        forged = [replace(item.record, index=other) for other in range(size + 9) if other != index]
+        forged += [replace(item.record, path=path[:length]) for length in range(len(path))]
+        forged += [
+            replace(item.record, path=(*path[:at], bytes(32), *path[at + 1 :])) for at in range(len(path))
+        ]
+        for record in forged:
+            assert shared.check(replace(item, record=record).encode(), digest) is None
+    for item in decoded[:3] + decoded[4:]:
+        assert shared.check(replace(item, record=decoded[3].record).encode(), hashes[3]) is None

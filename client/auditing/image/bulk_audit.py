@@ -1,7 +1,7 @@
 """Audits many images and hashes through one client, and yields the results in order.
 
-The work is pipelined: while one group of images is verified, the next group is read in a thread and its
-evidence is fetched in a single request.
+The work is pipelined: while one group of images is verified, the evidence for the next is fetched in a single
+request, and a third group is read in a thread. The node therefore works at the same time as the client.
 """
 
 from __future__ import annotations
@@ -226,12 +226,18 @@ async def verify_each(
                 for item in judged:
                     yield await _audit_one(client, item, trusted=trusted, trust_store=trust_store)
     finally:
-        ahead.cancel()
-        await asyncio.wait([ahead])
-        if not ahead.cancelled():
-            ahead.exception()  # avoids "exception was never retrieved"
+        await _stop(ahead, groups.reading)
         if isinstance(asked, Generator):
             asked.close()
+
+
+async def _stop(*tasks: asyncio.Future[Any]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.wait(tasks)
+    for task in tasks:
+        if not task.cancelled():
+            task.exception()  # avoids "exception was never retrieved"
 
 
 async def _audit_one(
@@ -279,16 +285,21 @@ class _Groups:
         self._client = client
         self._asked = asked
         self._size = 1
+        self.reading = asyncio.ensure_future(self._read())
+        """Reads the group that `next` will return."""
 
-    async def next(self) -> list[PrefetchedInput]:
-        """Read the next group of images or hashes to audit, and fetch their proofs. The list is empty at the end.
-
-        Groups grow only while inputs arrive quickly, so that a slow input does not delay earlier results.
-        """
+    async def _read(self) -> list[tuple[str, LoadedInput]]:
+        """Groups grow only while inputs arrive quickly, so that a slow input does not delay earlier results."""
         started = time.monotonic()
         items = await in_thread(_read_some, self._asked, self._size)
         is_quick = time.monotonic() - started < GROUP_SECONDS
         self._size = min(2 * self._size, GROUP_MAX) if is_quick else max(1, self._size // 2)
+        return items
+
+    async def next(self) -> list[PrefetchedInput]:
+        """Return the next group of images or hashes to audit, with their proofs. The list is empty at the end."""
+        if items := await self.reading:
+            self.reading = asyncio.ensure_future(self._read())
         digests = [_digest(found) for _, found in items]
         wanted = list(dict.fromkeys(filter(None, digests)))
         proofs: dict[bytes | None, tuple[bytes, ...] | None] = {}

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, NotFoundError
 from facechain.client.base.responses import Fields, NodeStatus
+from facechain.consensus.audit.proof_lists import PROOFS_MAX
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
 Claims: TypeAlias = "dict[bytes, Evidence]"
 """The proofs of all registrations of one image, oldest first, as {bytes of the proof file: the decoded proof}."""
 
-CLAIMS_MAX: Final = 16
+CLAIMS_MAX: Final = PROOFS_MAX
 """Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
 
 SHARED_PROOFS_MAX: Final = 2 * CLAIMS_MAX
@@ -103,7 +104,7 @@ class PrefetchedVerifier:
         Return None if that is not enough to finish the audit: if the node must be asked for more, or if the
         auditor's saved headers or checkpoint must be updated.
         """
-        proofs = tuple(dict.fromkeys(evidence))
+        proofs = tuple(proof for at, proof in enumerate(evidence) if proof not in evidence[:at])
         known = [
             self._as_sibling(proof, digest if subject is None else subject.pixel_hash) for proof in proofs
         ]

@@ -7,13 +7,14 @@ from typing import Final
 
 from aiohttp import web
 
+from facechain.consensus.audit.proof_lists import PROOFS_MAX, encode_proof_lists
 from facechain.consensus.audit.role_and_header_files import encode_frames
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.state import prove_history
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import bad_request, not_found, try_again
-from facechain.node.api.base.parameters import path_hash, query_uint, read_hashes
+from facechain.node.api.base.parameters import path_hash, query_flag, query_uint, read_hashes
 from facechain.node.proofs.errors import EvidenceUnavailable
 from facechain.node.proofs.proof_file_builder import ProofFiles
 from facechain.node.proofs.role_and_header_proofs import prove_descent, prove_role
@@ -29,12 +30,6 @@ Each header comes with a proof that its signer was allowed to produce blocks.
 
 HASHES_PROVEN_MAX: Final = 64
 """Maximum number of image hashes in one `POST /v1/evidence` request."""
-
-CLAIMS_PROVEN_MAX: Final = 16
-"""Maximum number of proofs that `POST /v1/evidence` returns for an image that was registered several times.
-
-The oldest registrations are proven. An audit never examines more than this number.
-"""
 
 PROOF_BYTES_MAX: Final = 8 << 20
 """Once a response to `POST /v1/evidence` holds this many bytes of proofs, no more images are added to it.
@@ -115,26 +110,35 @@ async def post_evidence(request: web.Request) -> web.Response:
     """Handle `POST /v1/evidence`: return the proofs for many image hashes at once, for bulk audits."""
     context = context_of(request)
     digests = await read_hashes(request, context.config.read_body_seconds, HASHES_PROVEN_MAX)
-    data = await context.reader.view(lambda snapshot: pack(_prove_all(snapshot, context.proofs, digests)))
-    return web.Response(body=data, content_type=OCTETS)
+    in_pieces = query_flag(request, "pieces", default=False)
+
+    def prove(snapshot: ChainSnapshot) -> bytes:
+        entries = _prove_all(snapshot, context.proofs, digests)
+        if in_pieces:
+            return encode_proof_lists(entries)
+        return pack([None if files is None else list(map(b"".join, files)) for files in entries])
+
+    return web.Response(body=await context.reader.view(prove), content_type=OCTETS)
 
 
-def _prove_all(snapshot: ChainSnapshot, files: ProofFiles, digests: list[bytes]) -> list[list[bytes] | None]:
+def _prove_all(
+    snapshot: ChainSnapshot, files: ProofFiles, digests: list[bytes]
+) -> list[list[tuple[bytes, ...]] | None]:
     """Build the proof files for the registrations of several images, each given by its pixel hash or file hash.
 
-    The result has one entry per hash: a list of proof files, oldest registration first. The entry is None if
-    the earlier entries have used up `PROOF_BYTES_MAX`, or if a proof cannot be built. The client must then
-    request that image separately.
+    The result has one entry per hash: a list of proof files in pieces, oldest registration first. The entry is
+    None if the earlier entries have used up `PROOF_BYTES_MAX`, or if a proof cannot be built. The client must
+    then request that image separately.
     """
-    results: list[list[bytes] | None] = []
+    results: list[list[tuple[bytes, ...]] | None] = []
     bytes_left = PROOF_BYTES_MAX
     for digest in digests:
-        places = snapshot.chain.claims_of_pixels(digest, limit=CLAIMS_PROVEN_MAX)
-        places = places or snapshot.chain.claims_of_file(digest, limit=CLAIMS_PROVEN_MAX)
+        places = snapshot.chain.claims_of_pixels(digest, limit=PROOFS_MAX)
+        places = places or snapshot.chain.claims_of_file(digest, limit=PROOFS_MAX)
         proofs = None
         if bytes_left > 0:
             with suppress(EvidenceUnavailable):
-                proofs = [files.prove(snapshot.chain, place, linked=False) for place in places]
-        bytes_left -= sum(map(len, proofs or ()))
+                proofs = [files.prove_in_pieces(snapshot.chain, place, linked=False) for place in places]
+        bytes_left -= sum(len(piece) for pieces in proofs or () for piece in pieces)
         results.append(proofs)
     return results

@@ -10,6 +10,7 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.role_and_header_files import decode_frames
 from facechain.consensus.audit.state_proof import RoleProof
+from facechain.consensus.base.encoding import pack
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.handlers import proof_handlers
 from facechain.node.api.handlers.proof_handlers import OCTETS
@@ -61,6 +62,10 @@ async def test_one_request_has_the_evidence_of_many(monkeypatch: pytest.MonkeyPa
         assert unknown == ()
         assert first == (await client.evidence(hashes[0], 0),)
         assert twice == tuple(await asyncio.gather(*(client.evidence(hashes[2], claim) for claim in (0, 1))))
+        async with served.session.post(
+            f"{served.server.url}/v1/evidence", data=b"".join(hashes), headers={"Content-Type": OCTETS}
+        ) as response:
+            assert await response.read() == pack([first, unknown, twice]), "files are whole by default"
         monkeypatch.setattr(proof_handlers, "PROOF_BYTES_MAX", 1)
         assert await client.all_evidence(hashes) == (first, None, None)
         for body, kind, status in (
