@@ -249,7 +249,7 @@ class AsyncMarkingClient:
             format: `png` (the default), `jpeg` or `webp`. This does not apply if `image` is the bytes of a
                 file.
             quality: 1 to 100; by default 75 for JPEG and 80 for WebP.
-            publish: upload the file, so that every node serves it.
+            publish: upload the file, so that anyone can download it.
             perceptual_hash: pass False to keep the perceptual hash off the chain. An edited copy can then be
                 found only by its watermark.
             watermark: pass False for images that cannot carry a watermark, such as those smaller than 256

@@ -94,7 +94,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "the statements, the rest get 429.",
     "put_statement_piece": "`received_bytes` is the offset at which to continue. Send an empty body to query that offset. The "
     "pieces are kept in memory, and nothing is submitted until you call `POST /v1/statements?uploaded=ID`.",
-    "post_images": "Registers the images as a public batch, as `facechain submit` does. **Every node will serve the "
+    "post_images": "Registers the images as a public batch, as `facechain submit` does. **Anyone can download the "
     "files, with all their metadata.** The status is 202 once the batch is on the node's disk, or 200 if the key has "
     "registered these images before.\n\n"
     "If any image cannot be registered, the whole request fails with `image-refused`. An archive may contain up to "

@@ -7,7 +7,7 @@ How a page is read:
 - The exit code is 0, unless the page names another one before the next `sh` block.
 - A command with `…` in it is copied from the output of an earlier command.
 - `LINK` stands for the newest link to a batch when the page first uses it.
-- A `python` block is saved under the name in its first line.
+- A `python` block is saved under the name in its first line, if that is a comment. Otherwise it is run.
 """
 
 import json
@@ -27,7 +27,7 @@ from support.live_folders import paths_in
 from support.warm_start import warm_facechain
 
 ROOT = Path(__file__).parents[2]
-TUTORIALS = ROOT / "docs" / "tutorials"
+DOCS = ROOT / "docs"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 ANY_TEXT = r"(?:.|\n(?=  ))*?"
 """What `…` stands for. A wrapped line continues with an indent."""
@@ -43,9 +43,10 @@ class Step:
     keeps_running: bool = False
     shown: str = ""
     exit_code: int = 0
+    is_python: bool = False
 
 
-def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[Step]:
+def steps_of(name: str, folder: Path = DOCS, *, section: str = "") -> list[Step]:
     text = (folder / f"{name}.md").read_text("utf-8")
     if section:
         text = text.split(f"\n## {section}\n")[1].partition("\n## ")[0]
@@ -57,7 +58,8 @@ def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[
         if language == "sh":
             steps.append(Step(block, keeps_running=bool(re.search(r"In a (second|third) terminal", before))))
         elif language == "python":
-            steps.append(Step(f"cat > {block.split()[1]} <<'END'\n{block}END\n"))
+            program = f"cat > {block.split()[1]}" if block.startswith("# ") else "python -"
+            steps.append(Step(f"{program} <<'END'\n{block}END\n", is_python=True))
         else:
             assert (language, steps[-1].shown) == ("text", ""), f"this block would not be tested:\n{block}"
             steps[-1].shown = block
@@ -68,8 +70,7 @@ def steps_of(name: str, folder: Path = TUTORIALS, *, section: str = "") -> list[
 
 def shell_steps_of(guide: str, section: str = "") -> list[Step]:
     """Return the steps of a guide, whose Python blocks are illustrations and not steps."""
-    steps = steps_of(guide, ROOT / "docs", section=section)
-    return [step for step in steps if not step.commands.startswith("cat > ")]
+    return [step for step in steps_of(guide, section=section) if not step.is_python]
 
 
 def line_pattern(line: str) -> str:

@@ -26,7 +26,7 @@ def test_one_sentence_says_what_facechain_is() -> None:
 
 
 def test_every_exit_code_is_documented() -> None:
-    page = (ROOT / "docs" / "problems.md").read_text(encoding="utf-8").partition("\n## Exit codes\n")[2]
+    page = (ROOT / "docs" / "scripts.md").read_text(encoding="utf-8").partition("\n## Exit codes\n")[2]
     assert [int(code) for code in re.findall(r"^\| (\d+) \| ", page, re.MULTILINE)] == list(ExitCode)
 
 

@@ -147,10 +147,6 @@ def test_peers_can_be_told_the_longest_version(checkout: Path) -> None:
     assert len(f"facechain/{version(checkout)}") + len(".modified") <= MAX_USER_AGENT_BYTES
 
 
-def test_builds_count_from_the_newest_release_in_the_manual_and_the_changelog() -> None:
-    manual, changelog = (
-        (ROOT / name).read_text("utf-8") for name in ("docs/compatibility.md", "CHANGELOG.md")
-    )
-    releases = re.findall(r"^\| (\d+\.\d+\.\d+) \| ([\d-]+) \|", manual, re.MULTILINE)
-    assert releases == re.findall(r"^## (\S+) \((.*)\)$", changelog, re.MULTILINE)[::-1]
-    assert releases[-1][0] == RELEASED
+def test_the_changelog_describes_the_release_from_which_builds_count() -> None:
+    changelog = (ROOT / "CHANGELOG.md").read_text("utf-8")
+    assert re.findall(r"^## (\d\S+) \(", changelog, re.MULTILINE) == [RELEASED]

@@ -1,4 +1,4 @@
-"""Defines the rule by which a text chooses one of a batch's images. `docs/api-rules.md` has its test vectors.
+"""Defines the rule by which a text chooses one of a batch's images. `docs/api.md` has its test vectors.
 
 Web pages depend on its results, so they must never change. A text puts all candidates in an order of its own, and
 gets the first that is neither withdrawn nor erased. Removing an image therefore moves only the texts that led to it.

@@ -50,7 +50,7 @@ PARAMETERS: Final = (
     Query(name="model", about="name of the model that generated the image; it becomes public", required=True),
     Query(name="model_version", about="the model's version"),
     Query(name="model_weights", about="SHA-256 of the model's weights", pattern="^[0-9a-fA-F]{64}$"),
-    Query(name="publish", about="whether every node serves the file; default: false", pattern=_FLAG),
+    Query(name="publish", about="whether anyone can download the file; default: false", pattern=_FLAG),
     Query(
         name="perceptual_hash", about="whether to register the perceptual hash; default: true", pattern=_FLAG
     ),

@@ -37,9 +37,8 @@ def detect(image_node, data_dir, tmp_path, monkeypatch):
 
 
 def test_the_first_example_of_the_page(detect, image_node, capsys):
-    (example,) = re.findall(
-        r"^```python\n(.*?)^```$", (DOCS / "marks.md").read_text("utf-8"), re.MULTILINE | re.DOTALL
-    )
+    section = (DOCS / "marks.md").read_text("utf-8").partition("\n## Service\n")[2]
+    (example,) = re.findall(r"^```python\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     example = example.replace("http://127.0.0.1:7441", image_node.url)
     exec(compile(example, "docs/marks.md", "exec"), {"image": picture_of(make_portrait(256))})
     assert capsys.readouterr().out == "sealed\n"

@@ -1,4 +1,4 @@
-"""The README and the tutorials work as they are written, in a real shell, and print what they show."""
+"""The README and the guides' walk-throughs work as they are written, in a real shell, and print what they show."""
 
 import json
 import os
@@ -63,7 +63,7 @@ def checkpoint_finding(reader: Terminal) -> dict[str, str]:
 @pytest.mark.netns
 def test_network(tmp_path: Path) -> None:
     """Besides the page's steps: a reader who leaves out the checkpoint is told what is missing."""
-    steps = [Step("ip link set lo up\n"), *steps_of("first-network")]
+    steps = [Step("ip link set lo up\n"), *steps_of("testnet", section="Build a network by hand")]
     (checkpoint,) = (place for place, step in enumerate(steps) if "checkpoint create" in step.commands)
     save_proof, verify = (
         next(step.commands for step in steps if step.commands.startswith(f"facechain {command}"))
@@ -86,7 +86,7 @@ def test_network(tmp_path: Path) -> None:
 @needs_program("curl")
 def test_mark(tmp_path: Path) -> None:
     with terminal(tmp_path, is_warm=True) as reader:
-        follow_and_examine(reader, steps_of("mark"), tmp_path)
+        follow_and_examine(reader, steps_of("marks", section="Mark and check your first images"), tmp_path)
 
 
 def test_produce_and_audit(tmp_path: Path) -> None:
@@ -170,6 +170,8 @@ def test_readme(tmp_path: Path) -> None:
     steps = steps_of("README", ROOT)
     (join,) = (step for step in steps if step.keeps_running)
     join.shown = "… connected to 127.0.0.1:…"
+    (program,) = (step for step in steps if step.is_python)
+    program.shown = "verified"
     with terminal(tmp_path) as reader:
         follow_and_examine(reader, steps, tmp_path)
     assert len(list(tmp_path.glob("test-people/images/*.png"))) == 24

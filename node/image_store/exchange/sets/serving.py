@@ -1,8 +1,7 @@
 """Answers peers' requests for the files of published sets, by the same rule as the HTTP API.
 
 A peer that the operator has named in the settings is served at full speed. Other peers have a rate limit per
-address, which counts both the bytes sent and the processor time of their requests. If the API is closed to
-visitors, those peers get no attached files.
+address, which counts both the bytes sent and the processor time of their requests.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ from urllib.parse import unquote_to_bytes
 
 from facechain.node.api.base.face_rule import choose
 
-PAGE = (Path(__file__).parents[5] / "docs/api-rules.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[5] / "docs/api.md").read_text("utf-8")
 TEXTS = [f"user-{number}".encode() for number in range(2_000)]
 
 
