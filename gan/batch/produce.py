@@ -7,6 +7,7 @@ node is contacted. The caller submits the folder afterwards.
 
 from __future__ import annotations
 
+import importlib
 import secrets
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -30,6 +31,7 @@ from facechain.gan.clusters.clustering import (
 from facechain.gan.clusters.face_attributes import FaceFeatures
 from facechain.gan.clusters.files import label_sheets, write_clustering
 from facechain.gan.clusters.image_features import PIXEL_SPACE, ClusterBy, open_features
+from facechain.gan.clusters.kmeans import load_scikit_learn
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.data.face_framing import SAMPLE_IMAGES
 from facechain.gan.existing_images.image_folder import ImageFolder
@@ -56,7 +58,7 @@ from facechain.system.workers.worker_calls import WorkerCalls
 
 from .data_set import check_publishable, write_data_set, write_title
 from .description import open_renderer
-from .engine import Engine, LocalEngine, MarkingEngine
+from .engine import Engine, LocalEngine, MarkingEngine, is_thread_safe
 from .folder import (
     BatchFacts,
     EncodedImages,
@@ -326,6 +328,9 @@ class BatchJob:
             features = open_features(options.clustering, sample=images)
             if overlap is not None:
                 overlap.describe_with(features)
+            # Another filter lists the loaded libraries for each block, which can deadlock with an import.
+            if self.release_filter is None or is_thread_safe(self.release_filter):
+                _in_thread(_load_libraries, name="import")
 
         selection = select_images(
             engine,
@@ -545,6 +550,12 @@ def _cluster(
         for part in parts:  # shrinking an image costs less than sending it to a worker
             thumbnails.append(features(part))
         return cluster(thumbnails)
+
+
+def _load_libraries() -> None:
+    """Import what the clustering and its charts need. That holds the GIL, which a generator can spare best."""
+    load_scikit_learn()
+    importlib.import_module("matplotlib.figure")
 
 
 def _in_thread(work: Callable[[], ResultT], *, name: str) -> Future[ResultT]:
