@@ -17,7 +17,7 @@ from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, make_genesis
 from support.commands import output
-from support.submitting import PAST_MS, images
+from support.submitting import PAST_MS, another_outbox, images
 
 GENESIS = make_genesis(submitters=(), heartbeat_ms=0, time_ms=PAST_MS, version=3)
 TRUST = ("--trust-network", "genesis.json")
@@ -68,6 +68,11 @@ class Lab:
         receipt = self.json(f"submit --batch {name} --key publisher --wait 1")
         output(self.capsys, *self.vote)
         return receipt["batches"]
+
+    def publish_elsewhere(self, name):
+        """Use the key's next sequence number without regard to the lost batches."""
+        with another_outbox(self.layout.root):
+            self.publish(name)
 
     def result(self, line, data_dir):
         run([*line.split(), *TRUST, "--data-dir", data_dir, "--json"])

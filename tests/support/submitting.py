@@ -1,5 +1,7 @@
 """What the tests of submit and audit share: commands in this process against a node's real API."""
 
+import shutil
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -106,3 +108,13 @@ def batch_of(
 
 def submit(path: Path, *more: str) -> list[str]:
     return ["submit", "--batch", str(path), "--key", "sam", *more]
+
+
+@contextmanager
+def another_outbox(data_dir: Path):
+    """Let commands act as on another machine with the same key, which knows nothing of the batches from here."""
+    outbox = data_dir / "outbox"
+    aside = outbox.rename(data_dir / "outbox-aside")
+    yield
+    shutil.rmtree(outbox)
+    aside.rename(outbox)

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError
+from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.responses import Fields
 from facechain.client.submitting.key_rotation_lookup import is_administrator
 from facechain.client.submitting.outbox.archive import OutboxArchive, with_archived
@@ -199,6 +200,35 @@ async def warn_of_lost_links(
 
     A withdrawal or an erasure may be urgent, so this neither refuses nor fails.
     """
+    if at_stake := await _links_at_stake(client, outbox, key):
+        warn(
+            f"the node is missing {len(at_stake):,} of this key's batches. This command uses the next "
+            f"sequence number, so their links may never work again, starting with {at_stake[0]}. "
+            f"Afterwards, run `{command_in(outbox.data_dir, 'submit', '--resume')}` to register the batches "
+            "again, and share any new links"
+        )
+
+
+async def check_no_link_at_stake(client: NodeApi, outbox: Outbox, key: bytes) -> None:
+    """Raise RefusedError if a new batch of `key` would take the sequence number of a lost one."""
+    if at_stake := await _links_at_stake(client, outbox, key):
+        check_final_blocks(await client.status())  # that repair must come first
+        raise RefusedError(
+            f"the batch was not signed, because the node is missing {len(at_stake):,} of this key's earlier "
+            f"batches, whose links would then never work again, starting with {at_stake[0]}",
+            advice=Step(
+                "to send those batches first, run ",
+                command_in(outbox.data_dir, "submit", "--resume"),
+                kind=StepKind.RESUMES,
+            ),
+        )
+
+
+async def _links_at_stake(client: NodeApi, outbox: Outbox, key: bytes) -> list[str]:
+    """Return the links of the lost batches whose sequence numbers `key` has not used again, oldest first.
+
+    The list is empty if the node or the outbox cannot tell.
+    """
     with suppress(ClientError, DecodeError, *_UNREADABLE):
         network, following = (await client.status()).network_id, await next_sequence(client, key)
 
@@ -214,19 +244,12 @@ async def warn_of_lost_links(
         archived = of_key(OutboxArchive(outbox, network).newest_first())
         lists = (mined, (batch for batch in own if not batch.height()), archived)
         lost = [batch for batches in lists for batch in await _until_held(client, batches)]
-        at_stake = [
-            batch
-            for batch in lost
+        return [
+            str(batch.given_link())
+            for batch in sorted(lost, key=_signed_sequence)
             if following <= _signed_sequence(batch) < math.inf and not any(batch.path.glob("*.withdrawn"))
         ]
-        if at_stake:
-            first = min(at_stake, key=_signed_sequence)
-            warn(
-                f"the node is missing {len(at_stake):,} of this key's batches. This command uses the next "
-                f"sequence number, so their links may never work again, starting with {first.given_link()}. "
-                f"Afterwards, run `{command_in(outbox.data_dir, 'submit', '--resume')}` to register the batches "
-                "again, and share any new links"
-            )
+    return []
 
 
 def in_signed_order(batches: Sequence[tuple[OutboxBatch, Draft]]) -> list[tuple[OutboxBatch, Draft]]:

@@ -11,7 +11,7 @@ from facechain.cli.main import run
 from facechain.node.settings.value_types import Endpoint
 from support.lab import GENESIS, Lab
 from support.live import TOKEN, live_node
-from support.submitting import images
+from support.submitting import another_outbox, images
 
 
 @pytest.fixture
@@ -46,7 +46,8 @@ def test_a_final_batch_is_not_signed_again_at_a_node_that_is_cut_off(lab, capsys
     def submit_and_resume(url):
         lab.monkeypatch.setenv("FACECHAIN_API", url)
         lab.monkeypatch.setenv("FACECHAIN_API_TOKEN", TOKEN)
-        lab.json("submit --batch new --key publisher")
+        with another_outbox(lab.layout.root):
+            lab.json("submit --batch new --key publisher")
         for command in ("submit --resume", "submit --batch bb --key publisher"):
             code, error = run(command.split()), capsys.readouterr().err
             assert (code, "--api" in error) == (5, True), error
@@ -61,7 +62,7 @@ def test_a_final_batch_is_not_signed_again_at_a_node_that_is_cut_off(lab, capsys
         assert run(["submit", "--resume", "--wait", "1"]) == 0
         capsys.readouterr()
         assert lab.publish("bb") == lab.final
-        assert lab.node.node.chain.tree.tip.height == 6, "one block for the new batch, and one for a vote"
+        assert lab.node.node.chain.tree.tip.height == 5, "only the vote needs a block"
 
 
 def test_a_batch_is_signed_again_once_a_block_has_given_its_number_away(lab):
@@ -69,6 +70,6 @@ def test_a_batch_is_signed_again_once_a_block_has_given_its_number_away(lab):
     shutil.copytree("mirror/store", lab.layout.store)
     lab.json("db restore --abandon-final-blocks --yes")
     with lab.running():
-        lab.publish("new")
+        lab.publish_elsewhere("new")
         (receipt,) = lab.json("submit --resume --wait 1")["receipts"]
     assert (receipt["complete"], receipt["batches"] == lab.final) == (True, False)

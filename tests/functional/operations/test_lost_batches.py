@@ -20,7 +20,7 @@ from facechain.system.data_dir import DataDir
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.commands import output
 from support.pictures import make_picture
-from support.submitting import images, serve, submit
+from support.submitting import another_outbox, images, serve, submit
 
 FIRST = make_picture(0).file_hash.hex()
 
@@ -73,9 +73,10 @@ def test_lost_files_whose_folder_is_gone_are_reported(folder, tmp_path, capsys):
     assert resumed(capsys, code=2)[0]["objects"]["failed"] == 1
 
 
-def test_only_the_batch_that_left_the_chain_is_resumed(folder, other_branch, tmp_path, capsys):
+def test_only_the_batch_that_left_the_chain_is_resumed(folder, other_branch, tmp_path, capsys, data_dir):
     other_branch()
-    output(capsys, *submit(images(tmp_path / "winner", 2, start=5), "--wait", "1"))
+    with another_outbox(data_dir):
+        output(capsys, *submit(images(tmp_path / "winner", 2, start=5), "--wait", "1"))
     (receipt,) = resumed(capsys)
     assert (receipt["images"], receipt["confirmations"], receipt["objects"]) == (3, 1, {"sent": 3})
     assert resumed(capsys) == []

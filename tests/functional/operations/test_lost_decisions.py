@@ -207,7 +207,7 @@ def test_the_erasure_of_a_marked_image_follows_its_batch_to_a_new_id(lab):
         mark(lab, 1, 2, then="erase 1.png")
     lose(lab)
     with lab.running():
-        lab.publish("bb")
+        lab.publish_elsewhere("bb")
         lab.json("submit --resume --wait 1")
         (lost,) = named(lab)
         typed(lab, lost["repeat"])
@@ -221,7 +221,7 @@ def test_a_withdrawn_marked_image_comes_back_only_on_request(lab, capsys, keeps_
     lose(lab)
     with lab.running():
         if not keeps_id:
-            lab.publish("bb")
+            lab.publish_elsewhere("bb")
         assert run(["submit", "--resume"]) == 5
         assert follow(capsys.readouterr().err, "rm") == 0
         typed(lab, named(lab)[0]["repeat"])

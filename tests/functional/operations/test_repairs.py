@@ -184,10 +184,10 @@ def test_a_backup_of_blocks_that_were_given_up_earlier_is_never_advised(lab):
     lab.json("db backup --out given-up")
     lab.restore("--replace", "--abandon-final-blocks")
     with lab.running():
-        lab.publish("dddd")
+        lab.publish_elsewhere("dddd")
     lab.json("db backup --out next-day")
     with lab.running():
-        lab.publish("eeeee")
+        lab.publish_elsewhere("eeeee")
     lab.json("db restore next-day --replace --yes")
     assert "db restore BACKUP --replace" in findings(lab)["final blocks"]
     assert lab.json("db restore --abandon-final-blocks --yes")["released_votes"] == 1

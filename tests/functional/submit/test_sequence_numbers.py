@@ -147,10 +147,21 @@ def test_damaged_lost_batch_keeps_its_link_until_it_is_repaired(publish, restore
     assert resumed(capsys) == [first, second]
 
 
+def test_new_batch_waits_until_the_lost_ones_are_sent_again(publish, restore, capsys, tmp_path):
+    old = publish(0)
+    restore()
+    assert run(list(submit(images(tmp_path / "new", 1, start=1)))) == 5
+    assert old["link"] in capsys.readouterr().err
+    first, _ = resumed(capsys)
+    assert first == old["batch"]
+    assert publish(2)["complete"]
+
+
 def test_link_that_cannot_be_kept_is_named_with_the_new_one(publish, restore, capsys, monkeypatch):
     old = publish(0)["link"]
     node = restore()
-    publish(1)
+    node._call(node.node.submit([node.node.sign(SUBMITTER, Cancel(note="from elsewhere"), sequence=0)]))
+    node.seal()
     fail_once(monkeypatch)
     assert run(["submit", "--resume"]) == 4
     assert run(["submit", "--resume", "--wait", "9", "--timeout", "0.1"]) == 2

@@ -22,7 +22,7 @@ from support.chain import SUBMITTER, make_genesis
 from support.commands import Capture, failure, output
 from support.pictures import make_picture
 from support.ports import free_ports
-from support.submitting import images, produced, serve, submit
+from support.submitting import another_outbox, images, produced, serve, submit
 
 
 def test_a_produced_batch_is_registered_with_its_stages(
@@ -193,7 +193,8 @@ def test_a_sequence_number_that_was_taken_meanwhile_is_replaced(
     other = ApiThread(node.genesis)
     with other:
         more = ("--api", other.url)
-        used = output(capsys, *submit(images(tmp_path / "other", 2), *more))
+        with another_outbox(data_dir):
+            used = output(capsys, *submit(images(tmp_path / "other", 2), *more))
         assert run([str(part) for part in submit(tmp_path / "one", *more, "--timeout", "0.5")]) == 5
         assert "was not signed again" in "".join(capsys.readouterr())
         assert len(other.waiting()) == 1, "until a block has the number, this node may only be behind"

@@ -225,6 +225,9 @@ class World:
         self._note(at.waiting)
         if any(item.kind is Kind.KEY_ROTATE for item in before):
             succeeds = None  # the model has no mempool
+        if "this key's earlier batches" in answer.text:  # they must be sent again first
+            self.check("no-false-alarm", self.lost_statements(at), answer)
+            succeeds = None
         # Exit code 8 says that a revocation was signed, and needs more approvals or a block.
         if self.expect(answer, succeeds=succeeds) or answer.code == 8:
             self.acknowledge(at, home, before)
