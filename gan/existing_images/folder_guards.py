@@ -62,8 +62,8 @@ def is_crop(file: File) -> bool:
 def check_origin(root: Path, names: Sequence[str], inside: Sequence[FileOrigin]) -> FileOrigin:
     """Return the origin of the images `names`, or raise `DatasetError` if they are anonymised photographs.
 
-    `inside` is what the other files in `root` say. Links that lead out of `root` are followed, and are named in a
-    warning, unless every image is one, as in a download cache.
+    `names` are as `os` reports them. `inside` is what the other files in `root` say. Links that lead out of `root`
+    are followed, and are named in a warning, unless every image is one, as in a download cache.
     """
     real = root.resolve()
     targets = ((name, (real / name).resolve()) for name in (names if real.is_dir() else ()))

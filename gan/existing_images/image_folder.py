@@ -90,11 +90,12 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     verdicts = [verdict_in(file) for file in above.values()]
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
-    origins, crops = [], []
+    origins, crops, on_disk = [], [], []
     for file in list_files(path, statistics):
         if _is_image(file):
             size = size or decode_image(file.path, file.read(), None).shape
             names.append(file.path)
+            on_disk.append(file.name)
             file_sizes.append(file.size_bytes)
             if is_crop(file):
                 crops.append(str(path / file.path))
@@ -105,7 +106,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
             statistics.leave_file(file.path)
     if size is None:
         raise DatasetError(f"{path} contains no images", advice="specify a folder or a zip archive of faces")
-    origin = check_origin(path, names, origins)
+    origin = check_origin(path, on_disk, origins)
     columns = tables.columns(names)
     if BATCH_FILE in above:
         columns.pop(CLUSTER, None)
@@ -121,7 +122,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         statistics=statistics,
         real_faces=origin.real_faces or tuple(crops),
         verdict=GeneratorVerdict.of_all(verdicts),
-        terms=combined_terms([*terms, *_terms_behind_links(path, names)]),
+        terms=combined_terms([*terms, *_terms_behind_links(path, on_disk)]),
         labels=labels,
         unusable_table=tables.unusable(has_labels=bool(labels.columns or labels.people)),
     )

@@ -1,7 +1,10 @@
 """What `produce --images` refuses, and which pixels, people, labels and terms it takes from a folder."""
 
 import json
+import os
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -244,3 +247,16 @@ def test_a_selection_of_links_keeps_the_terms_of_its_images(name):
     write_stages(Path("made"), [make_record(StageType.TRAINING, "m", {"terms": CELEBA_TERMS}, source=None)])
     (FACES / "best.png").symlink_to(f"../made/{name}")
     assert open_image_folder(FACES).terms == CELEBA_TERMS
+
+
+def test_accented_names_are_read_under_an_ascii_locale():
+    save("Dvořák/á.png")
+    (FACES / "Dvořák/labels.csv").write_bytes("file,age\ná.png,30\n".encode())
+    (FACES / "Dvořák/poznámky.txt").write_text("notes")
+    code = (
+        "import pathlib; from facechain.gan.existing_images.image_folder import open_image_folder; "
+        "print(ascii(open_image_folder(pathlib.Path('faces')).names))"
+    )
+    plain = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    printed = subprocess.check_output([sys.executable, "-c", code], env=plain, text=True)
+    assert printed.strip() == ascii(("Dvořák/á.png",))
