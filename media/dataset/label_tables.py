@@ -10,7 +10,6 @@ import io
 import json
 import posixpath
 import re
-import unicodedata
 from collections import defaultdict, deque
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -197,7 +196,7 @@ class LabelTables:
         if found or table.name not in self.unusable:
             self.tables.append(table)
         for path, row in found:
-            place = self._place(table, path)
+            place = self._find(table, path, self._files) or self._place(table, path)
             if place in self._files and place not in self._images:
                 # The row is about a hidden or unknown file, and says nothing about an image of the same name.
                 self.leading_out += [(table.name, path)] if table.is_loaded else []
@@ -215,9 +214,10 @@ class LabelTables:
     def _leads_out(self, table: LabelTable, path: str) -> bool:
         return "://" in path or "::" in path or LEADS_OUT.search(self._place(table, path)) is not None
 
-    def _find(self, table: LabelTable, path: str) -> str | None:
+    def _find(self, table: LabelTable, path: str, among: Container[str] | None = None) -> str | None:
+        """Return the image, or the file `among` others, to which a path leads from the table or from the top."""
         places = (self._place(table, path), posixpath.normpath(path.replace("\\", "/")))
-        return next((place for place in places if place in self._images), None)
+        return next(filter((self._images if among is None else among).__contains__, places), None)
 
     def _by_name(self, path: str) -> str | None:
         """Return the only image with the last name of `path`, as after images were moved and their table was not."""
@@ -282,8 +282,8 @@ def _ascii_outline(name: str) -> str:
 
 
 def _base_name(path: str) -> str:
-    """Return the last name of a path. macOS stores accents as separate characters, which tables do not."""
-    return unicodedata.normalize("NFC", posixpath.basename(path.replace("\\", "/")))
+    """Return the last name of a path. Its accents and spaces may be encoded differently in a table and on a disk."""
+    return plain_cell(posixpath.basename(path.replace("\\", "/")))
 
 
 def _file_column_of(values: Mapping[str, object]) -> str | None:

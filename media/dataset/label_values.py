@@ -25,10 +25,13 @@ from .people import ID_BYTES, PERSON_ID
 _TRUTH: Final = {"yes": True, "true": True, "no": False, "false": False}
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
 _FORMATTED: Final = re.compile(
-    r"(?P<whole>-?(?:\d{1,3}(?P<group>[ ,.'])\d{3}(?:(?P=group)\d{3}){0,5}|\d{0,18}))"
+    r"(?P<whole>-?(?:\d{1,3}(?P<group>[ ,']|\.(?=\d{3}[.,]))\d{3}(?! ?%)(?:(?P=group)\d{3}){0,5}|\d{0,18}))"
     r"(?:[.,](?P<fraction>\d{1,40}))? ?(?P<percent>%)?"
 )
-"""Matches a number in a spreadsheet's display format: `1,234.5`, `1 234,5`, `25%` or `.5`."""
+"""Matches a number in a spreadsheet's display format: `1,234.5`, `1 234,5`, `25%` or `.5`.
+
+A single dot, and a single comma before `%`, are decimal marks. `1,234` may be read either way.
+"""
 _PERSON_ID: Final = re.compile(f"[0-9a-f]{{{2 * ID_BYTES}}}")
 _LITERAL_CHARACTERS_MAX: Final = 2**16
 """Limit of a list or object in Python's notation, whose parser takes a hundred times that in memory."""
@@ -43,8 +46,7 @@ def is_same_value(cell: object, label: object, *, ignores_case: bool = False) ->
     if isinstance(label, bool):
         return _has_truth(cell, truth=label)
     if isinstance(label, int | float):
-        number = _number(cell)
-        return (_formatted_number(cell) if number is None else number) in (label, _single_precision(label))
+        return not {_number(cell), _formatted_number(cell)}.isdisjoint((label, _single_precision(label)))
     structure = _structure(cell)
     if isinstance(label, dict) and isinstance(structure, dict):
         return all(is_same_value(structure.get(key), label.get(key)) for key in {*label, *structure})

@@ -8,6 +8,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import ImageDataset, NodeClient, UsageError
+from facechain.media.dataset.label_tables import LabelTables
 from support.chain import SUBMITTER
 from support.cluster_charts import skip_charts
 from support.commands import joined, output, report
@@ -127,6 +128,13 @@ def test_publishing_labels_is_refused_for_an_unusable_table(capsys, name, conten
     assert run(list(PRODUCE)) == 3
     assert cause in joined(capsys.readouterr().err).rpartition("the labels cannot be published")[2]
     assert not Path("batch").exists()
+
+
+def test_row_is_found_although_its_name_has_another_kind_of_space():
+    tables = LabelTables(["a 1.png", "a 2.png"])
+    tables.add_text("labels.csv", "file,age\na\N{NO-BREAK SPACE}1.png,30\n".encode())
+    assert [row.labels(()) for row in tables.rows_of("a 1.png")] == [{"age": "30"}]
+    assert not tables.rows_of("a 2.png")
 
 
 def test_other_tables_beside_a_usable_one_do_not_stop_publishing():
