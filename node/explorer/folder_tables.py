@@ -56,7 +56,7 @@ def _build(
             range(parts.images), parts=parts.ids, file_hashes=parts.file_hashes(snapshot), count=parts.images
         )
         paths = [image.path for image in images]
-        tables = LabelTables(paths, {file.path for file in folder.stored_list.attachments()})
+        tables = LabelTables(paths, {*paths, *(file.path for file in folder.stored_list.attachments())})
         for file in files:
             if (data := folder.objects.files.attached.get(folder.batch, file.digest)) is None:
                 return None
@@ -83,4 +83,4 @@ def _index(tables: LabelTables, paths: Sequence[str]) -> LabelIndex:
         index_column(name[: VALUE_CHARACTERS_MAX + 1], place, values.get(name, ()), values.get(name))
         for place, name in enumerate(islice(every_name, COLUMNS_COUNTED_MAX))
     )
-    return LabelIndex(columns=tuple(columns))
+    return LabelIndex(columns=tuple(columns), undecodable=next(iter(tables.undecodable), None))

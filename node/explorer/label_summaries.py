@@ -55,6 +55,8 @@ class LabelIndex:
     """The columns of a file of published labels. It has none if the file is unsafe to load."""
 
     columns: tuple[LabelColumn, ...] = ()
+    undecodable: str | None = None
+    """The path of a published folder's label table that is in neither UTF-8 nor UTF-16."""
 
     @property
     def memory_bytes(self) -> int:

@@ -27,7 +27,7 @@ from facechain.node.proofs.left_out_images import LeftOut
 
 from .folder_index import FolderIndex, folder_index
 from .folder_tables import table_index
-from .label_summaries import COLUMNS_SHOWN_MAX, NO_VALUE, LabelColumn, label_index, shortened
+from .label_summaries import COLUMNS_SHOWN_MAX, NO_VALUE, LabelColumn, LabelIndex, label_index, shortened
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts
 
@@ -61,6 +61,7 @@ class AuthorsFilters:
     """None if the batch has published labels that this node does not serve."""
     has_own_table: bool = False
     """Whether the columns are those of a published folder's tables."""
+    undecodable_table: str | None = None
 
     @cached_property
     def _is_shown(self) -> NDArray[np.bool_]:
@@ -107,6 +108,7 @@ class AuthorsFilters:
             "has_too_many_labels": bool(labels) and self.parts.images > IMAGES_MAX,
             "published": self.columns,
             "has_own_table": self.has_own_table,
+            "undecodable_table": self.undecodable_table,
             "withholds_labels": not self._is_shown.all(),
         }
 
@@ -154,13 +156,14 @@ def authors_filters(
     folder = served_folder(snapshot, objects, parts.ids)
     folders = None if folder is None else folder_index(snapshot, parts, folder, indexes)
     columns = _published_columns(snapshot, objects, parts, summary, indexes)
-    own = table_index(snapshot, parts, folder, indexes).columns if folder and columns == () else ()
+    own = table_index(snapshot, parts, folder, indexes) if folder and columns == () else LabelIndex()
     return AuthorsFilters(
         parts=parts,
         summary=summary,
         folders=folders or FolderIndex(),
-        columns=own or columns,
-        has_own_table=bool(own),
+        columns=own.columns or columns,
+        has_own_table=bool(own.columns),
+        undecodable_table=own.undecodable,
     )
 
 

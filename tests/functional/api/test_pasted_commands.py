@@ -11,6 +11,7 @@ from urllib.request import urlopen
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import ImageDataset
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
@@ -64,6 +65,26 @@ def test_folder_is_filtered_by_its_own_table_until_that_is_hidden(link, tmp_path
     assert re.findall(r'file-name" title="(.*?)"', grid) == ["faces/train/0.png", "faces/train/1.png"]
     hide(tmp_path / "hidden", sha256(TABLE.encode()).digest())
     assert "calm" not in get(link)
+
+
+def test_each_path_of_a_duplicate_file_has_its_own_row(link, capsys):
+    table = b"file_name,mood\na/0.png,calm\nb/0.png,cross\nb/1.png,glad\nc/1.png,sad\n"
+    files = {"a/0.png": image(7), "b/0.png": image(7), "b/1.png": image(8), "c/1.png": image(8)}
+    second = publish(capsys, "twice", files | {"meta/labels.csv": table}, "--attach", "c", "--yes")
+    for mood, path in (("calm", "a/0.png"), ("cross", "b/0.png"), ("glad", "b/1.png")):
+        grid = get(f"{second}&label.mood={mood}").partition('id="images"')[2]
+        assert re.findall(r'file-name" title="(.*?)"', grid) == [path]
+
+
+def test_table_in_a_code_page_gets_advice_in_place_of_the_sample(link, capsys):
+    table = "file_name,mood\n0.png,šťastný\n"
+    second = publish(capsys, "czech", {"0.png": image(7), "labels.csv": table.encode("cp1250")})
+    page = get(second)
+    assert "labels.csv</bdi> is not in UTF-8" in page
+    assert "data = ImageDataset" not in page
+    output(capsys, "fetch", second, "--out", "FOLDER")
+    Path("FOLDER/labels.csv").write_bytes(table.encode())
+    assert ImageDataset("FOLDER").labels == ({"mood": "šťastný"},)
 
 
 def test_sample_and_check_work_after_removals(link, tmp_path, capsys, monkeypatch):
