@@ -322,7 +322,7 @@ def restore(
 
     If the backup is unfinished or damaged, nothing is changed and the exit code is 2.
 
-    Before dropping final blocks, the command counts them and, if interactive, asks you to confirm. The node
+    Before dropping final blocks, the command counts them and asks you to confirm, unless you pass --yes. The node
     then waits for those blocks, unless you pass --abandon-final-blocks. A miner that had peers also waits
     until it has caught up.
 
