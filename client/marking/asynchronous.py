@@ -53,7 +53,7 @@ from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir
 from facechain.system.resources import usable_cores
 
-from .gate_for_images import check_marked
+from .gate_for_images import NodeQuestions, check_marked
 from .mark_and_queue_image import Markable as Markable  # noqa: PLC0414 - exported
 from .mark_and_queue_image import MarkRequest, UnqueuedImage, mark_image
 from .queue import BacklogLimits, ImageQueue, queue_folder
@@ -80,6 +80,7 @@ class _Resources:
     marker: Marker
     queue: ImageQueue
     api: NodeApi
+    questions: NodeQuestions
     author: Author
     courier: QueueSender
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(min(usable_cores() + 3, 31)))
@@ -189,7 +190,14 @@ class AsyncMarkingClient:
             courier = QueueSender(
                 queue, api, key, confirmations=self._confirmations, sign_in_advance=self._sign_in_advance
             )
-            self._parts = _Resources(marker=marker, queue=queue, api=api, author=author, courier=courier)
+            self._parts = _Resources(
+                marker=marker,
+                queue=queue,
+                api=api,
+                questions=NodeQuestions(api),
+                author=author,
+                courier=courier,
+            )
             stack.push_async_callback(self._finish, self._parts, asyncio.create_task(courier.run()))
             self._stack = stack.pop_all()
         return self
@@ -315,7 +323,7 @@ class AsyncMarkingClient:
         if isinstance(marked, UnqueuedImage):
             with _client_errors():
                 await check_marked(
-                    parts.api,
+                    parts.questions,
                     Outbox.of(self._data_dir),
                     parts.author,
                     image,

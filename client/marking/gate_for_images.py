@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import io
-from contextlib import suppress
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import UsageError
+from facechain.client.base.transport import CONNECTIONS_MAX
 from facechain.client.batch.private_content import REAL_FACES, SHEETS, PrivateContent, private_in
 from facechain.client.submitting.gate.candidate import Candidate
 from facechain.client.submitting.gate.checks import try_gate
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError, in_python
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
@@ -34,10 +36,33 @@ if TYPE_CHECKING:
     from .queue import BatchKey
 
 NAME = "the image"
+IMAGES_AT_ONCE = CONNECTIONS_MAX // 2
+
+
+class NodeQuestions:
+    """Asks a node about a few images at a time, so that the wait behind a burst of them is not taken for its silence."""
+
+    def __init__(self, client: NodeApi) -> None:
+        self.client = client
+        self._turns = asyncio.Semaphore(IMAGES_AT_ONCE)
+        self._timeouts = 0
+
+    async def has_passed(self, candidate: Candidate) -> bool:
+        """Do what `try_gate` does. Also return False if the node is too slow for this image, or for one ahead of it."""
+        earlier = self._timeouts
+        async with self._turns:
+            if self._timeouts > earlier:
+                return False
+            try:
+                async with asyncio.timeout(ASK_SECONDS):
+                    return await try_gate(candidate)
+            except TimeoutError:
+                self._timeouts += 1
+                return False
 
 
 async def check_marked(
-    client: NodeApi,
+    node: NodeQuestions,
     outbox: Outbox,
     author: Author,
     given: Markable,
@@ -68,7 +93,7 @@ async def check_marked(
     ]
     draft, records, _ = draft_of_images(kind, kind.size, None, images, author.key.public)
     candidate = Candidate(
-        client=client,
+        client=node.client,
         outboxes=[outbox],
         draft=replace(draft, network=author.network_id, with_objects=is_published, disclose=disclose),
         records=records,
@@ -77,12 +102,20 @@ async def check_marked(
         reads_archive=False,  # a service has thousands of archived batches, and this runs for each image
     )
     # The usual image gets a new watermark and stays unpublished. It never waits for a node.
-    if is_published or marked.watermark is None or marked.is_unchanged:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(ASK_SECONDS):
-                if await try_gate(candidate):
-                    return
-    await try_gate(replace(candidate, client=None, reads_archive=is_published))
+    needs_node = is_published or marked.watermark is None or marked.is_unchanged
+    try:
+        if not (needs_node and await node.has_passed(candidate)):
+            await try_gate(replace(candidate, client=None, reads_archive=is_published))
+    except DisclosureRefusedError as error:
+        error.advice = error.ways_forward(_in_mark) if error.kinds else error.advice
+        raise
+
+
+def _in_mark(options: Mapping[str, str | None]) -> str:
+    """Spell options of `facechain submit` as the keywords of `mark`."""
+    if "--disclose" in options:
+        return in_python(options)
+    return "pass publish=False" + ("" if "--unpublished" in options else ", perceptual_hash=False")
 
 
 def _pixel_hash_of(given: Markable) -> bytes:

@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from facechain.client.base.errors import RefusedError
+from facechain.client.submitting.outbox.marking_queues import DATABASE, QUEUES_FOLDER, queue_databases
 from facechain.client.submitting.outbox.store import FOLDER, PRIVATE_MODE
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -38,7 +39,6 @@ from .idempotency_cache import forget_old_results
 from .queue_schema import prepare_database
 from .watermark_counter import RUN_NUMBERS, WatermarkCounter
 
-DATABASE: Final = "queue.sqlite"
 LOCK_RETRY_SECONDS: Final = 0.25
 BUSY_SECONDS: Final = 60.0
 
@@ -65,7 +65,10 @@ class BatchKey:
     """Whether the images are declared only partly AI-generated. Such images get batches of their own."""
 
     def encode(self) -> str:
-        """Return the model, privacy level and image size as one JSON string, for the database column `kind`."""
+        """Return the model, privacy level and image size as one JSON string, for the database column `kind`.
+
+        `queued_levels` reads the privacy level by its position.
+        """
         model = self.model
         weights = None if model.weights is None else model.weights.hex()
         source_type = ["composite"] if self.is_composite else []
@@ -126,7 +129,7 @@ class BacklogLimits:
 
 def queue_folder(data_dir: Path, author: bytes) -> Path:
     """Return the folder in which images wait to be registered under the public key `author`."""
-    return data_dir / FOLDER / "marking" / author.hex()
+    return data_dir / FOLDER / QUEUES_FOLDER / author.hex()
 
 
 def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
@@ -143,8 +146,7 @@ def open_queues(data_dir: Path) -> Iterator[tuple[bytes, ImageQueue]]:
 
 def queue_folders(data_dir: Path) -> list[tuple[bytes, Path]]:
     """Return (public key, folder) for each signing key that has a queue of images to register in a data directory."""
-    databases = sorted(queue_folder(data_dir, b"").glob(f"{'[0-9a-f]' * 64}/{DATABASE}"))
-    return [(bytes.fromhex(path.parent.name), path.parent) for path in databases]
+    return [(bytes.fromhex(path.parent.name), path.parent) for path in queue_databases(data_dir / FOLDER)]
 
 
 @asynccontextmanager

@@ -18,11 +18,12 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.archive import archive_marked
+from facechain.client.submitting.outbox.marking_queues import DATABASE
 from facechain.client.submitting.outbox.store import HASH_BYTES, Outbox
 from facechain.client.submitting.removals.pending_erasures import PendingErasures
 from facechain.system.files.atomic_write import write_durably
 
-from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
+from .queue import ImageQueue, delivery_lock, keys_with_backlog
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

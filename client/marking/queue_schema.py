@@ -41,8 +41,9 @@ CREATE TABLE IF NOT EXISTS results (
     end_bytes INTEGER PRIMARY KEY, name BLOB UNIQUE, file_hash BLOB, time_ms INTEGER, box BLOB
 );
 CREATE INDEX IF NOT EXISTS results_by_time ON results (time_ms);
+CREATE INDEX IF NOT EXISTS images_by_pixels ON images (pixel_hash);
 """
-"""SQL that creates the tables which a stored queue may lack.
+"""SQL that creates the tables and indexes which a stored queue may lack.
 
 They are created when missing, so they don't change the database's version number.
 """

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.client.base.errors import ClientError
 from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.outbox.marking_queues import DATABASE
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.exit_codes import ReportedError
@@ -27,7 +28,7 @@ from facechain.media.watermark.registration_code import (
 from facechain.system.files.file_sources import read_path
 
 from .issued_watermarks_file import CLASSIFIED_FILE, has_issued, is_composite, record_codes, record_composite
-from .queue import DATABASE, ImageQueue, queue_folder
+from .queue import ImageQueue, queue_folder
 from .queue_move_after_key_rotation import saved_predecessors
 
 if TYPE_CHECKING:

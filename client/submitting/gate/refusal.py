@@ -26,7 +26,8 @@ class Refusal:
     """Something else that the author can do instead."""
 
 
-def _in_python(options: Mapping[str, str | None]) -> str:
+def in_python(options: Mapping[str, str | None]) -> str:
+    """Spell options of `facechain submit` as the keywords of `NodeClient.submit`."""
     arguments = (
         "upload=False"
         if name == "--no-objects"
@@ -59,7 +60,7 @@ class DisclosureRefusedError(RefusedError):
             tuple(refusals),
             tuple(disclosed),
         )
-        error.advice = error.ways_forward(_in_python)
+        error.advice = error.ways_forward(in_python)
         return error
 
     def ways_forward(self, spell: Spelling, *, first: str | None = None) -> Plan:

@@ -1,8 +1,8 @@
 """The gate's check that images which were submitted as unpublished, private or encrypted become no more public.
 
-The images may come from any path, so their pixel hashes are compared: with every batch in the data directory, and with
-the node's registrations by the signing key and its predecessors. This guards against the author's own mistakes, so the
-node's answers are not verified.
+The images may come from any path, so their pixel hashes are compared: with every batch and marked image in the data
+directory, and with the node's registrations by the signing key and its predecessors. This guards against the author's own
+mistakes, so the node's answers are not verified.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.key_rotation_lookup import predecessors
-from facechain.client.submitting.outbox.store import BatchBusyError
+from facechain.client.submitting.outbox.marking_queues import queued_levels
+from facechain.client.submitting.outbox.store import BatchBusyError, shared_outbox
 from facechain.client.submitting.publication import publication_of
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.disclosure import Disclosure
@@ -62,12 +63,18 @@ def _in_outbox(batch: Candidate) -> tuple[dict[bytes, str], set[bytes]]:
     withheld, public = dict[bytes, str](), set[bytes]()
     level = batch.draft.publication.openness
     stricter = [(saved, draft) for saved, draft in batch.earlier if draft.publication.openness < level]
-    pixels = frozenset(batch.pixel_hashes if stricter else ())
+    pixels = frozenset(batch.pixel_hashes)
     for saved, draft in stricter:
         with suppress(CheckFailedError, OSError):
             was = "encrypted" if draft.is_encrypted else draft.publication.value
             for digest in pixels.intersection(saved.records().pixel_hashes()):
                 withheld[digest] = min(was, withheld.get(digest, was))
+    for outbox in batch.outboxes:
+        for digest, queued in queued_levels(shared_outbox(outbox.root), batch.pixel_hashes):
+            if queued.openness < level:
+                withheld[digest] = min(queued.value, withheld.get(digest, queued.value))
+            else:
+                public.add(digest)
     for saved, draft in batch.earlier if withheld else ():
         with suppress(CheckFailedError, OSError):
             if batch.is_covered_by(saved, draft) and saved.batch_id() is not None:

@@ -23,6 +23,7 @@ from support.commands import output
 from support.marking import chain, signer_files
 from support.pictures import make_picture
 from support.portrait import make_portrait, picture_of
+from support.ports import free_ports
 
 NEXT = LedgerKey.from_seed(bytes([91]) * 32)
 
@@ -225,3 +226,18 @@ def test_a_private_image_is_not_marked_into_a_more_public_one(image_node, connec
     assert run(command) == 0
     with connect() as client, pytest.raises(DisclosureRefusedError, match="submitted as private"):
         client.mark(kind((tmp_path / "private.png").read_bytes()), "m", publish=publish)
+
+
+def test_a_private_image_is_protected_while_it_waits_in_the_queue(image_node, connect, tmp_path, capsys):
+    private, other = (as_file(portrait(seed)) for seed in (1, 2))
+    (tmp_path / "private.png").write_bytes(private)
+    with connect(f"http://127.0.0.1:{free_ports(1)[0]}") as client:
+        client.mark(private, "m", watermark=False, perceptual_hash=False)
+        with pytest.raises(DisclosureRefusedError, match="submitted as private") as refused:
+            client.mark(private, "m", watermark=False, publish=True)
+        assert "pass publish=False, perceptual_hash=False" in refused.value.advice
+        assert run(["submit", "--batch", str(tmp_path / "private.png"), "--key", "sam"]) == 5
+        assert "submitted as private" in " ".join(capsys.readouterr().err.split())
+        client.mark(other, "m", watermark=False, publish=True)
+        client.mark(private, "m", watermark=False, publish=True, disclose=["withheld"])
+        client.mark(private, "m", watermark=False, publish=True)

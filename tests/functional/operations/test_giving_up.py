@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.testnet.process import clean_environment
-from facechain.client.marking.queue import DATABASE, queue_folder
+from facechain.client.marking.queue import queue_folder
+from facechain.client.submitting.outbox.marking_queues import DATABASE
 from support.deadline import wait_until
 from support.node_processes import WarmNodeProcess
 from support.ports import free_ports

@@ -22,6 +22,7 @@ from facechain.client import (
     RefusedError,
     UsageError,
 )
+from facechain.client.marking import gate_for_images
 from facechain.client.marking.queue import keys_with_backlog
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
@@ -179,7 +180,7 @@ def test_only_a_published_file_leaves_and_only_a_private_image_has_no_perceptual
 ):
     with connect(node) as client:
         mark_tiny(client)
-        (public,) = mark_tiny(client, publish=True)
+        public = client.mark(TINY + 1, "m", watermark=False, publish=True)
         private = client.mark(portrait(), "m", perceptual_hash=False)
     assert [any(batch.perceptual_root) for batch in waiting_batches(node)] == [True, True, False]
     node.seal()
@@ -230,6 +231,22 @@ async def test_more_images_at_once_than_asyncio_has_threads_are_all_marked(node,
     async with connect(node, AsyncMarkingClient) as client:
         marked = await asyncio.gather(*(client.mark(TINY, "m", watermark=False) for _ in range(40)))
     assert len({item.file_hash for item in marked}) == 40
+
+
+async def test_a_silent_node_is_not_awaited_by_every_image_of_a_burst(monkeypatch):
+    monkeypatch.setattr(gate_for_images, "ASK_SECONDS", 0.05)
+    asked = []
+
+    async def silent(candidate):
+        asked.append(candidate)
+        return await asyncio.Future()
+
+    monkeypatch.setattr(gate_for_images, "try_gate", silent)
+    questions, count = gate_for_images.NodeQuestions(None), gate_for_images.IMAGES_AT_ONCE
+    assert not any(await asyncio.gather(*(questions.has_passed("image") for _ in range(3 * count))))
+    assert len(asked) == count
+    assert not await questions.has_passed("image")
+    assert len(asked) == count + 1, "a later image asks again"
 
 
 async def test_a_batch_goes_out_by_itself_after_a_block_interval(connect, tmp_path):
