@@ -85,7 +85,8 @@ class LocalEngine:
         self._calls = calls
         self._renderer = renderer
         self._filter = release_filter
-        self._is_thread_safe = is_thread_safe(release_filter)
+        # A caller's own `check` may not be thread-safe. That of `RecognizerFilter` uses all cores by itself.
+        self._is_thread_safe = getattr(type(release_filter), "check", None) is ReferenceFilter.check
         self._store = store
 
     @property
@@ -168,14 +169,6 @@ class MarkingEngine:
         if self._store is not None:
             self._store.put_all(encoded.files)
         return encoded
-
-
-def is_thread_safe(release_filter: ReleaseFilter | None) -> bool:
-    """Return whether several threads should call a filter at once.
-
-    A caller's own `check` may not be thread-safe. That of `RecognizerFilter` uses all cores by itself.
-    """
-    return getattr(type(release_filter), "check", None) is ReferenceFilter.check
 
 
 def apply_release_filter(release_filter: ReleaseFilter | None, images: Pixels) -> NDArray[np.bool_]:

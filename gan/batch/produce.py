@@ -58,7 +58,7 @@ from facechain.system.workers.worker_calls import WorkerCalls
 
 from .data_set import check_publishable, write_data_set, write_title
 from .description import open_renderer
-from .engine import Engine, LocalEngine, MarkingEngine, is_thread_safe
+from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import (
     BatchFacts,
     EncodedImages,
@@ -328,9 +328,7 @@ class BatchJob:
             features = open_features(options.clustering, sample=images)
             if overlap is not None:
                 overlap.describe_with(features)
-            # Another filter lists the loaded libraries for each block, which can deadlock with an import.
-            if self.release_filter is None or is_thread_safe(self.release_filter):
-                _in_thread(_load_libraries, name="import")
+            _in_thread(_load_libraries, name="import")
 
         selection = select_images(
             engine,
