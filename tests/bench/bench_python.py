@@ -1,12 +1,13 @@
 """Python's functions beside their commands, and `ImageDataset` beside torchvision's `ImageFolder`; prints a JSON line.
 
-The batch has IMAGES (default 1,000) portraits. Each figure is in processor seconds. The functions run in a new
-process, as the commands do. A data set's figure is the least of three passes over every image, with its construction.
+The batch has IMAGES (default 1,000) portraits. Each figure is the least of three runs, in processor seconds. The
+functions run in a new process, as the commands do. A data set's run constructs it and loads every image.
 
 Run: PYTHONPATH=tests python tests/bench/bench_python.py [IMAGES]
 """
 
 import json
+import shutil
 import sys
 import tempfile
 import time
@@ -40,8 +41,13 @@ def main(images="1000"):
             return round(times["cpu_seconds"] - times["node_cpu_seconds"], 2)
 
         def compare(task, program, *words):
-            function = seconds([sys.executable, "-c", program])
-            figures[task] = {"function": function, "command": seconds(facechain_command(*words))}
+            runs = []
+            for _ in range(PASSES):
+                for folder in ("a", "b") if task == "produce" else ():
+                    shutil.rmtree(Path(work, folder), ignore_errors=True)
+                runs.append((seconds([sys.executable, "-c", program]), seconds(facechain_command(*words))))
+            function, command = map(min, zip(*runs, strict=True))
+            figures[task] = {"function": function, "command": command}
 
         program = f"from facechain.gan import produce; produce('a', count={images})"
         compare("produce", program, "produce", "--no-submit", "--out", "b", "--count", images)
