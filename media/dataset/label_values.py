@@ -10,7 +10,6 @@ import ast
 import math
 import re
 import struct
-import unicodedata
 from contextlib import suppress
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -18,7 +17,7 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.portraits.options import ATTRIBUTES
-from facechain.system.files.text_tables import is_missing, plain_cell, read_number
+from facechain.system.files.text_tables import folded_cell, is_missing, plain_cell, read_number
 
 from .people import ID_BYTES, PERSON_ID
 
@@ -170,9 +169,7 @@ def _number(cell: object) -> int | float | None:
 
 
 def _formatted_number(cell: object) -> float | None:
-    found = (
-        _FORMATTED.fullmatch(unicodedata.normalize("NFKC", cell).strip()) if isinstance(cell, str) else None
-    )
+    found = _FORMATTED.fullmatch(folded_cell(cell)) if isinstance(cell, str) else None
     if found is None or not (found["whole"].lstrip("-") or found["fraction"]):
         return None
     whole = found["whole"].replace(found["group"] or " ", "")

@@ -161,12 +161,12 @@ def file_column(headings: Collection[str]) -> str | None:
 
 def is_missing(cell: str) -> bool:
     """Return whether a cell is empty, or has a word such as `NA` that programs write for a missing number."""
-    return _folded(cell) in _MISSING
+    return folded_cell(cell) in _MISSING
 
 
 def read_number(cell: str) -> int | float | None:
     """Return the number in a cell, which may have a decimal comma, or None if the cell has none."""
-    if (found := _NUMBER.fullmatch(_folded(cell))) is None:
+    if (found := _NUMBER.fullmatch(folded_cell(cell))) is None:
         return None
     return float(found[0].replace(",", ".")) if found[1] or found[2] else int(found[0])
 
@@ -176,7 +176,7 @@ def typed_column(cells: Sequence[str]) -> list[object]:
 
     An empty cell is None. A column stays text if all its commas could separate thousands, as in `1,234`.
     """
-    texts = list(map(_folded, cells))
+    texts = list(map(folded_cell, cells))
     filled = set(texts) - _MISSING
     if filled and filled <= {"true", "false"}:
         return [text == "true" if text in filled else None for text in texts]
@@ -187,7 +187,8 @@ def typed_column(cells: Sequence[str]) -> list[object]:
     return [cell or None for cell in cells]
 
 
-def _folded(cell: str) -> str:
+def folded_cell(cell: str) -> str:
+    """Return a cell in lower case, without surrounding space, and with plain digits, spaces and minus signs."""
     return unicodedata.normalize("NFKC", cell).strip().lower().replace("\N{MINUS SIGN}", "-")
 
 

@@ -247,9 +247,10 @@ class LabelComparison:
             if not is_comparable:
                 # Beside the words of a portrait's label, annotators use their own, such as `unknown`.
                 is_replaced = not (is_registered and isinstance(label, str)) and may_replace(cell, label)
-                fit.skipped[column] = (
+                difference = (
                     _difference(name, cell, label, is_registered=is_registered) if is_replaced else ""
                 )
+                fit.skipped[column] = fit.skipped.get(column) or difference  # an image may have several rows
                 continue
             fit.checked.add(name)
             fit.tables.add(table.shown_name)

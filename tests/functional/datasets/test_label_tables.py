@@ -78,7 +78,7 @@ def test_cell_of_another_kind_fails_in_a_copied_column_and_passes_in_ones_own(ca
         (THEIRS / "labels.csv").write_bytes(("file;score\n" + "".join(rows)).encode())
         assert run(["audit", "theirs"]) == code, scores
     capsys.readouterr()
-    Path("batch/mine.csv").write_text("file,cluster\n00000000.png,0\n00000001.png,first\n")
+    Path("batch/mine.csv").write_text("file,cluster\n00000000.png,0\n00000001.png,first\n00000001.png,\n")
     assert run(["audit", "batch"]) == 2
     assert "image 00000001 were changed: cluster is 'first' instead of 0" in report(capsys)
 
