@@ -11,12 +11,12 @@ nodes do not count it as equivocation.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UnreachableError
@@ -25,7 +25,6 @@ from facechain.client.submitting.checks.uploadable_files import needs_programs_b
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
     next_sequence,
-    status_if_held,
 )
 from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
 from facechain.client.submitting.upkeep.lost_batches import (
@@ -35,12 +34,10 @@ from facechain.client.submitting.upkeep.lost_batches import (
     lost_batches,
     reopen_lost,
 )
+from facechain.client.submitting.upkeep.lost_links import sendable
 from facechain.client.submitting.uploads.upload_result import UploadResult
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.short_repr import short_repr
-from facechain.consensus.enums_and_permissions import Kind
-from facechain.consensus.payloads import Stage
-from facechain.consensus.statement import ABSENT
 
 from .key_rotation_lookup import NO_ROLE, advice_without_role, predecessors
 from .prepared_batch import prepare_batch
@@ -57,9 +54,6 @@ if TYPE_CHECKING:
 
 
 _log = logging.getLogger(__name__)
-
-GAP_MAX: Final = 10_000
-"""The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""
 
 
 @short_repr("source", "receipt", "error")
@@ -239,9 +233,7 @@ async def _resend_in_order(
                     saved += [(item, sender) for item in await sender.lost_statements(following)]
     senders = {statement.id: sender for statement, sender in saved}
     try:
-        for statement in await _sendable(client, (statement for statement, _ in saved)):
-            if statement.sequence - following > GAP_MAX:
-                break
+        for statement in await sendable(client, (statement for statement, _ in saved), following):
             _check_gap(author, range(following, statement.sequence), damaged)
             await senders[statement.id].resend(statement)
             skipped += statement.sequence - following
@@ -268,34 +260,3 @@ def _check_gap(author: bytes, gap: range, damaged: Mapping[Path, ClientError]) -
                 statement = OutboxBatch(folder).statement(path.stem)
                 if statement and statement.author == author and statement.sequence in gap:
                     raise damage
-
-
-async def _sendable(client: NodeApi, saved: Iterable[Statement]) -> list[Statement]:
-    """Return the statements that can be sent again, in the order of their sequence numbers.
-
-    A part is included if each of its stages is on the node or can be sent too. A stage is included if such a
-    part needs it.
-    """
-    valid: dict[bytes, Statement] = {}
-    last = -1
-    # Two have the same number only after an earlier loss, and then the newer one counts.
-    for statement in _needed(sorted(saved, key=lambda item: (item.sequence, -item.header.claimed_time_ms))):
-        others = [await status_if_held(client, name) for name in _references(statement) - valid.keys()]
-        if statement.sequence > last and all(others):
-            valid[statement.id], last = statement, statement.sequence
-    return _needed(list(valid.values()))
-
-
-def _needed(ordered: Sequence[Statement]) -> list[Statement]:
-    """Return the statements that register images, and the stage statements on which they depend, even indirectly."""
-    needed: set[bytes] = set()
-    for statement in reversed(ordered):
-        if statement.kind is Kind.IMAGE_BATCH or statement.id in needed:
-            needed |= {statement.id, *_references(statement)}
-    return [statement for statement in ordered if statement.id in needed]
-
-
-def _references(statement: Statement) -> set[bytes]:
-    if (batch := statement.header.batch) is None:
-        return set(Stage.decode(statement.payload).inputs)
-    return {batch.model, batch.clustering, batch.filter} - {ABSENT}

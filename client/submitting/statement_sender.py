@@ -44,6 +44,7 @@ from facechain.client.submitting.upkeep.lost_batches import (
     check_not_withdrawn,
     note_stale_withdrawals,
 )
+from facechain.client.submitting.upkeep.lost_links import check_no_link_at_stake
 from facechain.client.submitting.uploads.pieces import statement_in_pieces
 from facechain.consensus.audit.publishable_digests import publishable_details
 from facechain.consensus.enums_and_permissions import Kind
@@ -52,7 +53,7 @@ from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
 from .batch_splitting import Part, part_header
-from .prepared_batch import BatchProgress, PreparedBatch
+from .prepared_batch import BatchProgress, PreparedBatch, prepare_batch
 from .receipts import MISSING, StatementProgress
 from .reuse import reusable
 from .signing_again import check_in_step, check_really_lost
@@ -62,6 +63,7 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
     from facechain.client.batch.provenance_stages import StageDraft
+    from facechain.client.submitting.outbox.store import OutboxBatch
     from facechain.client.submitting.removals.pending_erasures import PendingErasures
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.statement import BatchHeader, Statement
@@ -85,6 +87,7 @@ class StatementSender:
         self._pause = pause
         self._key: LedgerKey | None = None
         self._are_models_checked = False
+        self._are_links_checked = False
         self._is_proven_lost = False
         self.batch = batch
         self.progress = BatchProgress.of(batch)
@@ -93,7 +96,7 @@ class StatementSender:
         """Send the stages, and then the parts, each followed by its erasures. Skip what the node already has."""
         stages, parts = self.progress.stages, self.progress.parts
         ids: dict[str, bytes] = {}
-        self._are_models_checked = False
+        self._are_models_checked = self._are_links_checked = False
         for number, (stage, item) in enumerate(zip(self.batch.draft.stages, stages, strict=True)):
             await self._send_stage(stage, item, ids)
             on_progress("submit", number + 1, len(stages) + len(parts))
@@ -128,14 +131,20 @@ class StatementSender:
         erasures and uploads. See the module `resending`.
         """
         saved, link = self.batch.saved, self.batch.given_link
+        found = await self.resendable(first)
+        if found and link and (receipt := saved.receipt()):
+            await in_thread(saved.keep_receipt, {**receipt, "former_link": link})
+        return found
+
+    async def resendable(self, first: int) -> list[Statement]:
+        """Return the `lost_statements`, without marking the batch as unfinished."""
+        saved, link = self.batch.saved, self.batch.given_link
         found: list[Statement] = []
         with suppress(BatchWithdrawn):  # the delivery reports it
             for item in (*self.progress.stages, *(self.progress.parts if link else ())):
                 statement = saved.statement(item.slot)
                 if statement and statement.sequence >= first and await self._may_resend(item, statement):
                     found.append(statement)
-        if found and link and (receipt := saved.receipt()):
-            await in_thread(saved.keep_receipt, {**receipt, "former_link": link})
         return found
 
     async def _may_resend(self, item: StatementProgress, statement: Statement) -> bool:
@@ -261,6 +270,7 @@ class StatementSender:
                 self._is_proven_lost = self._is_proven_lost or await check_really_lost(
                     self._client, self.batch, item.slot, self.pause_in_time
                 )
+                await self._check_links()
                 self.signing_key()  # it may ask for a passphrase, for which no other program should wait
             try:
                 async with signing_lock(self.batch.outbox.root, self.batch.keys[0]):
@@ -291,6 +301,24 @@ class StatementSender:
                 item.reused = True
                 return True
         return False
+
+    async def _check_links(self) -> None:
+        """Refuse a new sequence number while a lost batch needs it, which may be this batch itself.
+
+        Marked images are not held back, because customers already have them.
+        """
+        client, outbox, keys = self._client, self.batch.outbox, self.batch.keys
+
+        async def resendable(saved: OutboxBatch, first: int) -> list[Statement]:
+            lineage = tuple(dict.fromkeys((*keys, (await in_thread(saved.draft)).author)))
+            lost = await prepare_batch(client, outbox, saved, lineage)
+            return await StatementSender(client, lost, self._open_key, self._timeout_seconds).resendable(
+                first
+            )
+
+        if not self._are_links_checked and not self.batch.draft.is_from_marking_client:
+            await check_no_link_at_stake(client, outbox, keys[0], resendable)
+        self._are_links_checked = True
 
     async def _check_models(self) -> None:
         """Raise ModelWithdrawnError if the batch would name a withdrawn model or withdrawn training data."""

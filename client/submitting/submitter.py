@@ -35,7 +35,6 @@ from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.client.submitting.gate.withheld_pixels import replace_more_public_drafts
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
 from facechain.client.submitting.outbox.store import BatchBusyError, drop_command
-from facechain.client.submitting.upkeep.lost_batches import check_no_link_at_stake
 from facechain.client.submitting.uploads.file_upload import max_file_bytes
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
@@ -271,8 +270,7 @@ class Submitter:
         try:
             async with batch_lock(batch, timeout_seconds=turn_seconds, on_warning=warn):
                 check = None if has_passed else partial(self._check_saved, batch, folder, upload=upload)
-                is_new = folder is not None and not batch.is_signed  # resuming sends lost batches first
-                return await self._run(delivery, batch, wait, check, is_new=is_new)
+                return await self._run(delivery, batch, wait, check)
         except TitleFixedError:
             _discard(batch)  # nothing of it is signed, and it can never be sent
             raise
@@ -299,15 +297,9 @@ class Submitter:
         batch: OutboxBatch,
         wait: int,
         check: Callable[[], Awaitable[None]] | None,
-        *,
-        is_new: bool,
     ) -> SubmissionReceipt:
         try:
             await self._check_unsent(batch)
-            if is_new and not batch.draft().is_from_marking_client:
-                await check_no_link_at_stake(
-                    self.client, self.outbox, (self.lineage or (batch.draft().author,))[0]
-                )
             if check is not None:
                 await check()
             delivered = await delivery.run(wait=wait)

@@ -14,6 +14,7 @@ from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.upkeep.lost_batches import is_lost, published, reopen_lost
+from facechain.client.submitting.upkeep.lost_links import lost_with_unused_numbers
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan
 
@@ -156,7 +157,11 @@ class UnattendedSubmitter:
         recent = _Selection(self.outbox, lambda draft: draft.author == key)
         newest = next(published(reversed(recent.batches()), network), None)
         lost: list[OutboxBatch] = []
-        if await reopen_lost(client, recent) or (newest is not None and await is_lost(client, newest)):
+        if (
+            await reopen_lost(client, recent)
+            or (newest is not None and await is_lost(client, newest))
+            or await lost_with_unused_numbers(client, self.outbox, key)
+        ):
             await reopen_lost(client, self.outbox)
             lost = [
                 saved for saved in published(self.outbox.batches(), network) if await is_lost(client, saved)

@@ -19,7 +19,8 @@ from facechain.client.base.links import batch_link
 from facechain.client.base.versions import newer_version, versions_of
 from facechain.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
 from facechain.client.submitting.key_rotation_lookup import is_administrator
-from facechain.client.submitting.upkeep.lost_batches import batches_with, warn_of_lost_links
+from facechain.client.submitting.upkeep.lost_batches import batches_with
+from facechain.client.submitting.upkeep.lost_links import warn_of_lost_links
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, FileState

@@ -28,7 +28,7 @@ from facechain.client.submitting.batch_parts import author_of_pruned
 from facechain.client.submitting.key_rotation_lookup import is_administrator, predecessors
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
-from facechain.client.submitting.upkeep.lost_batches import warn_of_lost_links
+from facechain.client.submitting.upkeep.lost_links import warn_of_lost_links
 from facechain.consensus.audit.combine_registrations import oldest_undisputed
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.short_repr import short_repr

@@ -21,8 +21,8 @@ from facechain.client.submitting.key_rotation_lookup import NO_ROLE, is_administ
 from facechain.client.submitting.upkeep.lost_batches import (
     batches_with,
     note_withdrawals,
-    warn_of_lost_links,
 )
+from facechain.client.submitting.upkeep.lost_links import warn_of_lost_links
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256

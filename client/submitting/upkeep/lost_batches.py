@@ -22,11 +22,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError
-from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.responses import Fields
 from facechain.client.submitting.key_rotation_lookup import is_administrator
 from facechain.client.submitting.outbox.archive import OutboxArchive, with_archived
-from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
+from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import OutboxBatch, drop_command
 from facechain.client.submitting.uploads.attachment_upload import (
     PublishedFiles,
@@ -67,10 +66,11 @@ def is_final(batch: OutboxBatch) -> bool:
 
 def forget_finality(outbox: Outbox) -> None:
     """Have the next resumption check every batch again, because a restored node may lack even final ones."""
-    _unmark_final(outbox.batches())
+    unmark_final(outbox.batches())
 
 
-def _unmark_final(batches: Iterable[OutboxBatch]) -> None:
+def unmark_final(batches: Iterable[OutboxBatch]) -> None:
+    """Have the next resumption check these batches again."""
     _mark((batch.path / FINAL_FILE for batch in batches if is_final(batch)), is_set=False)
 
 
@@ -83,7 +83,7 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
     if status.syncing:
         return False
     final, archived = await _lost_though_final(client, outbox, status.network_id)
-    await in_thread(_unmark_final, [*archived, *final][::-1])
+    await in_thread(unmark_final, [*archived, *final][::-1])
     await in_thread(_mark_from_record, outbox, status.network_id, archived)
     for batch in reversed(archived):  # the newest goes last, so that an interrupted run is continued
         await in_thread(OutboxArchive(outbox, status.network_id).take_back, batch)
@@ -180,8 +180,13 @@ async def _lost_though_final(
 ) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
     """Return the final batches and the archived batches that the node has lost, each list newest first."""
     final = sorted(published(filter(is_final, outbox.batches()), network), key=lambda batch: -batch.height())
-    archived = published(OutboxArchive(outbox, network).newest_first(), network)
-    return await _until_held(client, final), await _until_held(client, archived)
+    return await _until_held(client, final), await lost_from_archive(client, outbox, network)
+
+
+async def lost_from_archive(client: NodeApi, outbox: Outbox, network: bytes) -> list[OutboxBatch]:
+    """Return the archived batches that the node has lost, newest first."""
+    archived = await in_thread(OutboxArchive(outbox, network).newest_first)
+    return await _until_held(client, published(archived, network))
 
 
 async def _until_held(client: NodeApi, newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
@@ -191,65 +196,6 @@ async def _until_held(client: NodeApi, newest_first: Iterable[OutboxBatch]) -> l
             break
         lost.append(batch)
     return lost
-
-
-async def warn_of_lost_links(
-    client: NodeApi, outbox: Outbox, key: bytes, warn: Callable[[str], object]
-) -> None:
-    """Warn if the next statement of `key` ends the chance of a lost batch to come back under its link.
-
-    A withdrawal or an erasure may be urgent, so this neither refuses nor fails.
-    """
-    if at_stake := await _links_at_stake(client, outbox, key):
-        warn(
-            f"the node is missing {len(at_stake):,} of this key's batches. This command uses the next "
-            f"sequence number, so their links may never work again, starting with {at_stake[0]}. "
-            f"Afterwards, run `{command_in(outbox.data_dir, 'submit', '--resume')}` to register the batches "
-            "again, and share any new links"
-        )
-
-
-async def check_no_link_at_stake(client: NodeApi, outbox: Outbox, key: bytes) -> None:
-    """Raise RefusedError if a new batch of `key` would take the sequence number of a lost one."""
-    if at_stake := await _links_at_stake(client, outbox, key):
-        check_final_blocks(await client.status())  # that repair must come first
-        raise RefusedError(
-            f"the batch was not signed, because the node is missing {len(at_stake):,} of this key's earlier "
-            f"batches, whose links would then never work again, starting with {at_stake[0]}",
-            advice=Step(
-                "to send those batches first, run ",
-                command_in(outbox.data_dir, "submit", "--resume"),
-                kind=StepKind.RESUMES,
-            ),
-        )
-
-
-async def _links_at_stake(client: NodeApi, outbox: Outbox, key: bytes) -> list[str]:
-    """Return the links of the lost batches whose sequence numbers `key` has not used again, oldest first.
-
-    The list is empty if the node or the outbox cannot tell.
-    """
-    with suppress(ClientError, DecodeError, *_UNREADABLE):
-        network, following = (await client.status()).network_id, await next_sequence(client, key)
-
-        def of_key(batches: Iterable[OutboxBatch]) -> Iterator[OutboxBatch]:
-            return (
-                batch
-                for batch in published(batches, network)
-                if (batch.receipt() or {}).get("author") == key.hex()
-            )
-
-        own = await in_thread(list, of_key(reversed(outbox.batches())))
-        mined = sorted(filter(OutboxBatch.height, own), key=OutboxBatch.height, reverse=True)
-        archived = of_key(OutboxArchive(outbox, network).newest_first())
-        lists = (mined, (batch for batch in own if not batch.height()), archived)
-        lost = [batch for batches in lists for batch in await _until_held(client, batches)]
-        return [
-            str(batch.given_link())
-            for batch in sorted(lost, key=_signed_sequence)
-            if following <= _signed_sequence(batch) < math.inf and not any(batch.path.glob("*.withdrawn"))
-        ]
-    return []
 
 
 def in_signed_order(batches: Sequence[tuple[OutboxBatch, Draft]]) -> list[tuple[OutboxBatch, Draft]]:

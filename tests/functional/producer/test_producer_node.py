@@ -33,7 +33,7 @@ from support.commands import failure, output
 from support.onnx_generators import write_portraits
 from support.portrait_batches import put
 from support.statements import rotation
-from support.submitting import images, serve, submit
+from support.submitting import images, produced, serve, submit
 
 COMMAND = ("produce", "--generator", "p.onnx", "--count", "4", "--out", "out", "--key", "sam")
 
@@ -369,6 +369,24 @@ def test_producer_sends_all_lost_batches_of_its_key_before_a_new_one(produce, re
     node = restore()
     produce("--batches", "2", "--keep", "0")
     assert (on_chain(node, ids), in_outbox(capsys)) == ([True, True], ["mine"])
+
+
+def test_producer_sends_a_lost_batch_although_an_older_one_is_back(produce, restore, capsys):
+    ids = [output(capsys, *submit(images(Path(str(start)), 1, start=start)))["batch"] for start in range(2)]
+    node = restore()
+    output(capsys, *submit(Path("0")))
+    assert len(produce("--batches", "1")[0]) == 1
+    assert on_chain(node, ids) == [True, True]
+
+
+def test_producer_goes_on_past_a_lost_batch_whose_model_was_withdrawn(produce, restore, capsys):
+    first, lost = (output(capsys, *submit(produced(Path(str(seed)), 1, seed=seed))) for seed in range(2))
+    node = restore()
+    output(capsys, *submit(Path("0")))
+    withdraw_model(node, first)
+    made, log = produce("--batches", "1")
+    assert "could not confirm the earlier batch" in log
+    assert on_chain(node, [lost["batch"], *ids_of(made)]) == [False, True]
 
 
 def test_archived_batch_that_was_withdrawn_stays_away_and_the_next_keeps_its_link(produce, restore, capsys):

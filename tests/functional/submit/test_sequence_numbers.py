@@ -1,23 +1,29 @@
 """An honest key signs no sequence number twice, and its lost batches come back under their old numbers."""
 
 import asyncio
+import shlex
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient, RefusedError
 from facechain.client.base.errors import UnreachableError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.upkeep import lost_batches
 from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
 from facechain.client.witnessing.vote_file import Vote, VoteFile
+from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, SUBMITTER
-from support.commands import output
-from support.submitting import images, serve, submit
+from support.commands import joined, output
+from support.pictures import make_picture
+from support.submitting import images, produced, serve, submit
 
 
 def lag(monkeypatch, answers):
@@ -155,6 +161,82 @@ def test_new_batch_waits_until_the_lost_ones_are_sent_again(publish, restore, ca
     first, _ = resumed(capsys)
     assert first == old["batch"]
     assert publish(2)["complete"]
+
+
+@pytest.mark.parametrize("obstacle", ["syncing", "unanswered", "records.bin", "receipt.json"])
+def test_resuming_signs_no_waiting_batch_while_it_skips_a_lost_one(
+    publish, restore, capsys, tmp_path, data_dir, *, obstacle
+):
+    old = publish(0)["batch"]
+    (folder,) = data_dir.glob("outbox/groups/*")
+    intact = {path: path.read_bytes() for path in folder.iterdir()}
+    node = restore().node
+    assert run(submit(images(tmp_path / "new", 1, start=1))) == 5
+    capsys.readouterr()
+
+    async def unanswered(*_):
+        raise UnreachableError("the connection was dropped")
+
+    with pytest.MonkeyPatch.context() as patch:
+        if obstacle == "syncing":
+            behind = replace(node.status(), syncing=True)
+            patch.setattr(node, "status", lambda: behind)
+        elif obstacle == "unanswered":
+            patch.setattr(lost_batches, "batch_height", unanswered)
+        else:
+            (folder / obstacle).write_bytes(b"{")
+        assert run(["submit", "--resume"]) != 0
+    advice = {"syncing": "wait until the node has caught up", "unanswered": "submit --resume"}
+    assert advice.get(obstacle, "from a backup") in joined(capsys.readouterr().err)
+    for path, content in intact.items():
+        path.write_bytes(content)
+    first, _ = resumed(capsys)
+    assert first == old
+
+
+def test_new_batch_waits_although_an_older_lost_one_is_back(publish, restore, capsys, tmp_path, data_dir):
+    publish(0)
+    second = publish(1)
+    Keystore(data_dir / "keys").add("admin", ADMIN, None)
+    output(capsys, "checkpoint", "create", str(second["parts"][0]["height"]), "--key", "admin")
+    resumed(capsys)  # both are now marked as final
+    restore().seal(9)
+    output(capsys, *submit(tmp_path / "0", "--wait", "1"))
+    assert run(submit(images(tmp_path / "new", 1, start=2))) == 5
+    assert second["link"] in capsys.readouterr().err
+    first, _ = resumed(capsys)
+    assert first == second["batch"]
+
+
+def test_lost_batch_is_not_signed_again_ahead_of_an_older_one(publish, restore, capsys, tmp_path):
+    ids = [publish(number)["batch"] for number in range(2)]
+    restore()
+    assert run(submit(tmp_path / "1")) == 5
+    capsys.readouterr()
+    assert resumed(capsys) == ids
+
+
+def test_refusal_names_the_way_to_give_a_lost_batch_up(publish, restore, data_dir):
+    publish(0)
+    restore()
+    with NodeClient(data_dir=data_dir) as client:
+        submit_bytes = partial(client.submit, [make_picture(1).data], key=SUBMITTER, yes=True)
+        with pytest.raises(RefusedError) as refusal:
+            submit_bytes()
+        assert run(shlex.split(advice_of(refusal.value).commands[-1])[1:]) == 0
+        assert submit_bytes().batch is not None
+
+
+def test_lost_batches_whose_shared_stage_cannot_come_back_hold_nothing_up(
+    image_node, restore, capsys, tmp_path
+):
+    for seed in range(2):
+        output(capsys, *submit(produced(tmp_path / str(seed), 1, seed=seed), "--wait", "1"))
+    node = restore()
+    node._call(node.node.submit([node.node.sign(SUBMITTER, Cancel(note="from elsewhere"), sequence=0)]))
+    node.seal()
+    assert output(capsys, *submit(images(tmp_path / "new", 1), "--wait", "1"))["complete"]
+    assert len(resumed(capsys)) == 2
 
 
 def test_link_that_cannot_be_kept_is_named_with_the_new_one(publish, restore, capsys, monkeypatch):
