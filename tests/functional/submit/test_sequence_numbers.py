@@ -223,7 +223,8 @@ def test_refusal_names_the_way_to_give_a_lost_batch_up(publish, restore, data_di
         submit_bytes = partial(client.submit, [make_picture(1).data], key=SUBMITTER, yes=True)
         with pytest.raises(RefusedError) as refusal:
             submit_bytes()
-        assert run(shlex.split(advice_of(refusal.value).commands[-1])[1:]) == 0
+        (drop,) = (command for command in advice_of(refusal.value).commands if "outbox drop" in command)
+        assert run(shlex.split(drop)[1:]) == 0
         assert submit_bytes().batch is not None
 
 
