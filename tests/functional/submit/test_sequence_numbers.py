@@ -252,3 +252,11 @@ def test_link_that_cannot_be_kept_is_named_with_the_new_one(publish, restore, ca
     out, err = capsys.readouterr()
     new = err.partition(f"{old} no longer works, and the new link is ")[2].split()[0]
     assert (new in out, new != old, len(node.node.equivocations)) == (True, True, 0)
+
+
+def test_withdrawal_goes_through_and_names_the_link_that_it_costs(publish, restore, capsys, tmp_path):
+    first, second = publish(0), publish(1)
+    restore()
+    output(capsys, *submit(tmp_path / "0", "--wait", "1"))
+    assert run(["retract", first["batch"], "--reason", "bad", "--key", "sam"]) == 0
+    assert f"may never work again, starting with {second['link']}" in capsys.readouterr().err
