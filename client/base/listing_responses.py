@@ -5,7 +5,7 @@ The listings come without proofs, so they are meant for browsing and not for aud
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
@@ -109,3 +109,17 @@ class ImageStatus:
             attached_by=fields.hashes("attached_by") if "attached_by" in fields.content else (),
             deciding_batch=fields.optional_hash("deciding_batch"),
         )
+
+
+def statuses_of(asked: Sequence[bytes], answer: Fields) -> list[ImageStatus]:
+    """Parse a brief response to `POST /v1/look-ups`, in which one unregistered hash stands for the others."""
+    listed = [ImageStatus.of(item) for item in answer.objects("images")]
+    missing = next((status for status in listed if not status.claims), None)
+    if missing is None:
+        return listed
+    known = {status.hash: status for status in listed}
+    return [
+        known.get(digest)
+        or ImageStatus(hash=digest, result=missing.result, headline=missing.headline, claims=0)
+        for digest in asked
+    ]

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
-from .listing_responses import BatchImage, ImageStatus, RegisteredStep
+from .listing_responses import BatchImage, ImageStatus, RegisteredStep, statuses_of
 from .node_requests import (
     MAX_ANSWER_BYTES,
     OCTETS,
@@ -348,9 +348,10 @@ class NodeApi(NodeSession):
         await self._blame_version()
         found: list[ImageStatus] = []
         for start in range(0, max(len(digests), 1), LOOK_UPS_PER_REQUEST):
-            content = {"hashes": [digest.hex() for digest in digests[start : start + LOOK_UPS_PER_REQUEST]]}
-            answer = Fields.of("images", await self.call("POST", "/v1/look-ups", content=content))
-            found += map(ImageStatus.of, answer.objects("images"))
+            some = digests[start : start + LOOK_UPS_PER_REQUEST]
+            content = {"hashes": [digest.hex() for digest in some]}
+            answer = await self.call("POST", "/v1/look-ups", query={"brief": "true"}, content=content)
+            found += statuses_of(some, Fields.of("images", answer))
         return tuple(found)
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:

@@ -338,6 +338,13 @@ ROUTES: Final[tuple[Route, ...]] = (
         path="/v1/look-ups",
         handler=registry.post_look_ups,
         summary="The registration status of up to 1,000 images, by their hashes",
+        query=(
+            Query(
+                name="brief",
+                about="whether to leave out the unregistered hashes after the first, unless they are attached",
+                pattern="^(true|false)$",
+            ),
+        ),
         takes=(JSON,),
         fields={"hashes": {"type": "array", "minItems": 1, "maxItems": HASHES_LOOKED_UP_MAX, "items": HASH}},
         errors=(408, 413, 415),

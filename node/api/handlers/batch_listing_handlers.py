@@ -20,7 +20,14 @@ from facechain.node.api.base.limits import (
     STAGES_PER_PAGE,
     STAGES_PER_PAGE_MAX,
 )
-from facechain.node.api.base.parameters import optional_uint, path_hash, query_uint, read_fields, read_hash
+from facechain.node.api.base.parameters import (
+    optional_uint,
+    path_hash,
+    query_flag,
+    query_uint,
+    read_fields,
+    read_hash,
+)
 from facechain.node.api.views.batch_listings import (
     STEPS,
     StageFilter,
@@ -133,7 +140,7 @@ async def post_look_ups(request: web.Request) -> web.Response:
         got = len(hashes) if isinstance(hashes, list) else type(hashes).__name__
         raise bad_request("hashes", expected=f"a list of 1 to {HASHES_LOOKED_UP_MAX}", got=got)
     digests = [read_hash(text if isinstance(text, str) else "", "hashes") for text in hashes]
-    search = search_of(context.node)
+    search, is_brief = search_of(context.node), query_flag(request, "brief", default=False)
 
     def view(snapshot: ChainSnapshot) -> JsonObject:
         answer = bulk_lookup_view(snapshot, digests, search)
@@ -143,6 +150,12 @@ async def post_look_ups(request: web.Request) -> web.Response:
             for digest, item in zip(digests, answer["images"], strict=True):
                 if digest in attached and (batches := rule.batches_serving(digest)):
                     item["attached_by"] = [batch.hex() for batch in batches]
+        if is_brief:
+            images = answer["images"]
+            first = next((item for item in images if not item["claims"]), None)
+            answer["images"] = [
+                item for item in images if item["claims"] or item is first or "attached_by" in item
+            ]
         return answer
 
     return await json_view(request, view)

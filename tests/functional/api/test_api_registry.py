@@ -3,7 +3,8 @@
 import json
 from pathlib import Path
 
-from facechain.client.base.low_level_client import NodeApi
+from facechain.client import ImageStatus, NodeApi
+from facechain.client.base.responses import Fields
 from facechain.consensus.audit.declared_image_kind import (
     COMPOSITE_DETAIL,
     COVERED_FACES_DETAIL,
@@ -79,6 +80,19 @@ async def test_many_hashes_are_looked_up_in_one_request() -> None:
                 json.dumps(wrong).encode(), content_type="application/json", path="/v1/look-ups"
             )
             assert status == 400, wrong
+
+
+async def test_a_brief_look_up_omits_unregistered_hashes_and_the_client_restores_them() -> None:
+    async with serve() as served, NodeApi(served.server.url) as client:
+        first, second = (picture.pixel_hash for picture in (await register(served.node)).pictures[:2])
+        hashes = [first, b"a" * 32, b"b" * 32, second, b"c" * 32, first]
+        content = {"hashes": [digest.hex() for digest in hashes]}
+        whole = await client.call("POST", "/v1/look-ups", content=content)
+        brief = await client.call("POST", "/v1/look-ups", query={"brief": "true"}, content=content)
+        assert brief["images"] == [whole["images"][at] for at in (0, 1, 3, 5)]
+        assert await client.find(hashes) == tuple(
+            ImageStatus.of(Fields.of("", item)) for item in whole["images"]
+        )
 
 
 async def test_look_ups_report_what_the_oldest_registration_declares_an_image_to_be() -> None:
