@@ -25,6 +25,7 @@ from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.store import Draft, drop_command
 from facechain.client.submitting.receipts import SubmissionReceipt
 from facechain.client.submitting.resending import resume_batches
+from facechain.consensus.base.display import counted
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Step
 from facechain.node.keys.keystore import Keystore, KeystoreError
@@ -113,7 +114,7 @@ def _report(
         content["lost_decisions"] = [asdict(item) for item in lost]
     lines = [line for receipt in receipts for line in ("", *receipt_lines(receipt, verbose=verbose))][1:]
     lines += [
-        f"The node has the {item['images']:,} marked images under key {item['key']}." for item in marked
+        f"The node has {counted(item['images'], 'marked image')} under key {item['key']}." for item in marked
     ]
     emit(content, as_json=as_json, lines=lines or ([] if failures or lost else ["nothing to resume"]))
     for found, advice in (item.describe() for item in lost):
@@ -165,7 +166,7 @@ async def _send_marked(
         if newest not in names:
             rotated = "" if newest == backlog.key else f", which was rotated to {newest.hex()}"
             raise UsageError(
-                f"cannot register {images:,} marked images without their signing key {backlog.key.hex()}{rotated}",
+                f"cannot register {counted(images, 'marked image')} without the signing key {backlog.key.hex()}{rotated}",
                 advice="specify that key with --key",
             )
         return opened(names[newest])
