@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, NotFoundError
 from facechain.client.base.responses import Fields, NodeStatus
-from facechain.consensus.audit.proof_lists import PROOFS_MAX
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 Claims: TypeAlias = "dict[bytes, Evidence]"
 """The proofs of all registrations of one image, oldest first, as {bytes of the proof file: the decoded proof}."""
 
-CLAIMS_MAX: Final = PROOFS_MAX
+CLAIMS_MAX: Final = 16
 """Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
 
 SHARED_PROOFS_MAX: Final = 2 * CLAIMS_MAX
