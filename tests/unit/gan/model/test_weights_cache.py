@@ -1,3 +1,4 @@
+import os
 import shutil
 import sys
 
@@ -39,7 +40,12 @@ def test_a_file_in_torchs_folder_takes_the_place_of_a_package(opened, package, t
 
 
 def test_lite1_from_the_hub_equals_the_file_in_a_named_folder(tmp_path, monkeypatch):
-    published, path = open_efficientnet(1, side=32, extra="perceptual")
+    try:
+        published, path = open_efficientnet(1, side=32, extra="perceptual")
+    except CheckpointError as error:
+        if os.environ.get("CI") or "cannot download" not in str(error):
+            raise
+        pytest.skip("Hugging Face cannot be reached")
     assert path == LITE1.download()
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
     (tmp_path / "model.safetensors").write_bytes(b"other")
