@@ -65,8 +65,11 @@ async def check_no_link_at_stake(
     offered: list[Statement] = []
     for batch in saved:
         if (damage := await in_thread(batch.damage)) is None:
-            with suppress(FileNotFoundError):  # another process has moved it
+            try:
                 offered += await resendable(batch, following)
+            except (CheckFailedError, FileNotFoundError):
+                if batch.path.exists():  # or else another process has moved it
+                    raise
         elif batch in candidates and _may_have_live_link(batch):
             raise damage
     if at_stake := await restored_by(offered):
@@ -154,6 +157,7 @@ def _statements(batch: OutboxBatch, slots: Sequence[str] = ()) -> Iterator[State
     for slot in slots or sorted((path.stem for path in batch.path.glob("*.statement")), reverse=True):
         with suppress(DecodeError, OSError):  # resuming reports the damage
             if (statement := batch.statement(slot)) is not None:
+                _references(statement)  # decodes a stage's payload
                 yield statement
 
 

@@ -17,12 +17,14 @@ from facechain.client.submitting.upkeep import lost_batches
 from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
 from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, SUBMITTER
 from support.commands import joined, output
 from support.pictures import make_picture
+from support.ports import free_ports
 from support.submitting import images, produced, serve, submit
 
 
@@ -214,6 +216,26 @@ def test_lost_batch_is_not_signed_again_ahead_of_an_older_one(publish, restore, 
     assert run(submit(tmp_path / "1")) == 5
     capsys.readouterr()
     assert resumed(capsys) == ids
+
+
+def test_batch_that_a_successor_signed_is_not_signed_again_by_the_old_key(
+    image_node, restore, capsys, tmp_path, data_dir
+):
+    def rotate():
+        output(capsys, "key", "rotate", "next", "--key", "sam", "--wait", "1")
+
+    Keystore(data_dir / "keys").add("next", LedgerKey.from_seed(bytes([91]) * 32), None)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("FACECHAIN_API", f"http://127.0.0.1:{free_ports(1)[0]}")
+        assert run(submit(images(tmp_path / "waiting", 1))) == 4
+    rotate()
+    (sent,) = output(capsys, "submit", "--resume", "--key", "next", "--wait", "1")["receipts"]
+    restore()
+    rotate()
+    assert run(["submit", "--resume"]) == 5
+    assert "specify the newest key" in joined(capsys.readouterr().err)
+    (again,) = output(capsys, "submit", "--resume", "--key", "next")["receipts"]
+    assert again["batch"] == sent["batch"]
 
 
 def test_refusal_names_the_way_to_give_a_lost_batch_up(publish, restore, data_dir):
