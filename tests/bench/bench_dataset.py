@@ -126,7 +126,7 @@ def measure(images, place, given):
         shutil.rmtree(place / "producer")
     with trial_network(place / "network", 2) as trial:
         network = trial.network
-        miner, second = network.nodes
+        _, second = network.nodes
         group = trial.run("submit", "--batch", str(batch), "--key", "submitter", "--wait", "1")["group"]
         options = ("--api", str(second.url), "--data-dir", str(network.record.wallet.root), "--json")
         # After a burst a node serves a peer 1 MiB a second, so the second node gets the rest as uploads.
@@ -134,7 +134,6 @@ def measure(images, place, given):
             facechain_command("submit", "--batch", str(batch), "--key", "submitter", "--wait", "1", *options)
         )
         trial.wait_for_images(images)
-        network.kill(miner.name)  # mining would take a share of the cores
         if not given.rounds:
             timed(facechain_command("fetch", group, "--out", str(place / "faces"), *options))
         found |= medians(
