@@ -23,7 +23,7 @@ from facechain.client.submitting.outbox.sent_decisions import Change, SentDecisi
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox, drop_command
 from facechain.consensus.base.steps import Command, Step
-from facechain.consensus.enums_and_permissions import Role, RoleAction
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.consensus.payloads import KeyRotate, Retract, RoleApproval, RoleProposal
 from facechain.consensus.reinstatement import Target, split_targets
 from facechain.consensus.statement import Statement
@@ -85,7 +85,9 @@ async def find_lost_decisions(
         return []
     sent = await in_thread(SentDecisions(Outbox.of(data_dir).root, status.network_id).oldest_first)
     lost, waiting = [], set[Hashable]()
-    for item in _not_repeated(sent, await _held(client, sent, status.height)):
+    held = await _held(client, sent, status.height)
+    held -= {item.id for item in sent if item.id in held and await _is_void(client, item)}
+    for item in _not_repeated(sent, held):
         # Repeating an earlier decision on the same subject would undo the effect that the chain shows now.
         if waiting & _subjects(item.change) or not await _is_needless(client, item):
             waiting |= _subjects(item.change)
@@ -123,6 +125,27 @@ async def _held(client: NodeApi, sent: Sequence[SentDecision], tip: int) -> set[
             async for page in signed_pages(client, item.author, status.height):
                 held.update(row.hash("id") for row in page.objects("statements"))
     return held
+
+
+async def _is_void(client: NodeApi, item: SentDecision) -> bool:
+    """Return whether a decision proposes to reinstate what a withdrawal in the proposal's own block withdraws.
+
+    The chain then ignores the proposal for that target. It happens when lost blocks are mined again as one.
+    """
+    proposal = item.change
+    if item.is_approval or not isinstance(proposal, RoleProposal) or proposal.targets is None:
+        return False
+    status = await status_if_held(client, item.id)
+    if status is None or status.height is None:
+        return False
+    block = Fields.of("block", (await client.block(status.height)).content)
+    if all(row.text("kind") != Kind.RETRACT.label for row in block.objects("statements")):
+        return False
+    for target in split_targets(proposal.targets):
+        answer = await _withdrawals(client, target)
+        if answer and any(row.number("height") == status.height for row in answer.objects("withdrawals")):
+            return True
+    return False
 
 
 class StoredStatements(Protocol):

@@ -1,6 +1,7 @@
 """After a restore, marked images come back, and lost withdrawals, erasures and role changes are named."""
 
 import asyncio
+import json
 import shlex
 import shutil
 import sqlite3
@@ -24,6 +25,7 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.unattended import UnattendedSubmitter
 from facechain.client.submitting.upkeep import lost_batches
+from facechain.consensus.statement import Statement
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, PRODUCER, STRANGER, keys, make_genesis
 from support.commands import failure
@@ -102,6 +104,42 @@ def test_lost_decisions_keep_their_order_after_the_clock_was_set_back(lab):
     lose(lab, "reinstate set/00000000.png --key admin")
     with lab.running():
         assert [item["what"].split()[1] for item in named(lab)] == ["withdrawal", "reinstatement"]
+
+
+def test_a_reinstatement_that_is_mined_again_with_its_withdrawal_is_named(lab):
+    lose(
+        lab,
+        "retract set/00000000.png --reason consent --key publisher",
+        "reinstate set/00000000.png --key admin",
+    )
+    saved = sorted(Path("lab/outbox/decisions").rglob("*.json"))
+    statements = [
+        Statement.decode(bytes.fromhex(json.loads(path.read_text())["statement"])) for path in saved
+    ]
+    with lab.running():
+        lab.node.node.blocks_after_submit = 0
+        for statement in statements:  # as a peer's mempool would bring them back
+            ask_node(lab.node.url, lab.layout, partial(NodeApi.submit, statement=statement))
+        lab.node.seal()
+        lab.node.node.blocks_after_submit = 1
+        assert lab.result("audit set/00000000.png", "reader") == "withdrawn"
+        (lost,) = named(lab)
+        assert lost["what"].startswith("the reinstatement of")
+        typed(lab, lost["repeat"])
+        assert named(lab) == []
+        assert lab.result("audit set/00000000.png", "reader") == "verified"
+
+
+def test_a_later_withdrawal_does_not_make_a_reinstatement_lost(lab):
+    retract = "retract set/00000000.png --reason consent --key publisher --wait 1"
+    with lab.running():
+        lab.json(retract)
+        lab.node.node.blocks_after_submit = 0
+        lab.json("retract set/00000001.png --reason consent --key publisher --wait 0")
+        lab.node.node.blocks_after_submit = 1
+        lab.json("reinstate set/00000000.png --key admin --wait 1")
+        lab.json(retract)
+        assert named(lab) == []
 
 
 def test_an_earlier_releases_withdrawal_is_named_only_once_the_store_lacks_it(lab):
