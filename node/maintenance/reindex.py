@@ -30,6 +30,7 @@ from facechain.node.index.chain_index import (
     TIP_KEY,
 )
 from facechain.node.repair_advice import UNUSABLE_STORE
+from facechain.node.store.catch_up_marker import mark_behind
 from facechain.node.store.errors import StoreCorrupt
 from facechain.node.store.interface import Reader, Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME, check_pages
@@ -107,7 +108,7 @@ def reindex_node(
 ) -> Reindexed:
     """Rebuild a node's store. Final blocks are dropped only if a peer can bring them back, or with `force`.
 
-    After `force`, the node does not wait for them. The errors are those of `reindex`.
+    After `force`, the node does not wait for them, nor for its peers. The errors are those of `reindex`.
     """
 
     def check(dropped: DroppedBlocks) -> None:
@@ -125,16 +126,22 @@ def reindex_node(
         with suppress(*UNREADABLE), reading_store(layout.store) as old:
             record_of(layout, old).advance(old)  # the directory may have no record yet
 
-    done = reindex(layout.store, progress, before_drop=check)
+    done = reindex(layout.store, progress, before_drop=check, waits_for_peers=not force)
     if force:
         stop_waiting(layout)
     return done
 
 
 def reindex(
-    folder: Path, progress: Progress = silent, *, before_drop: BeforeDrop = lambda _: None
+    folder: Path,
+    progress: Progress = silent,
+    *,
+    before_drop: BeforeDrop = lambda _: None,
+    waits_for_peers: bool = True,
 ) -> Reindexed:
     """Rebuild the store in `folder`.
+
+    If blocks are dropped, `waits_for_peers` makes the node catch up before it mines or deletes files, as after a restore.
 
     Raises StoreLocked, StoreCorrupt (unreadable pages), MaintenanceRefused (no store, pruned, no disk space),
     NewerReleaseNeeded or StoreError. The old file is then unchanged.
@@ -151,6 +158,8 @@ def reindex(
             if dropped and dropped.final:
                 before_drop(dropped)
             delete_database(folder / CATALOGUE_FILE)
+            if dropped and waits_for_peers:
+                mark_behind(folder)
             if dropped or done.left_out:
                 done.former_store = keep_former_store(folder)
         return done

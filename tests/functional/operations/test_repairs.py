@@ -31,6 +31,7 @@ from facechain.node.maintenance.lost_blocks import reading_store, record_of
 from facechain.node.mining import catch_up
 from facechain.node.mining.recent_peers import RecentPeers
 from facechain.node.settings.last_start import note_start
+from facechain.node.store.catch_up_marker import CATCH_UP_NAME
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table, height_key
 from facechain.system.data_dir import DataDir
@@ -387,6 +388,16 @@ def test_reindex_cuts_below_the_checkpoint_only_with_force_or_a_peer(lab, capsys
     done = lab.json("db reindex --force" if way == "force" else "db reindex --yes")
     assert (done["height"], Path(done["former_store"], "store/data.mdb").read_bytes()) == (2, before)
     assert (lost_final_block(lab.layout) is None) is (way == "force")
+
+
+@pytest.mark.parametrize(
+    "table, options, waits",
+    [(Table.BODIES, "", True), (Table.BODIES, "--force", False), (Table.UNDO, "", False)],
+)
+def test_node_waits_for_its_peers_if_a_reindex_has_dropped_blocks(lab, table, options, waits):
+    damage(lab, table, TIP)
+    lab.json(f"db reindex {options}")
+    assert (lab.layout.store / CATCH_UP_NAME).exists() is waits
 
 
 def test_reindex_leaves_out_a_block_above_the_checkpoint_and_keeps_the_former_store(lab):
