@@ -20,9 +20,9 @@ from facechain.media.faces.credit_and_panorama_metadata import (
     read_kept_metadata,
     xmp_packet,
 )
-from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
+from facechain.media.formats.identification import AVIF, BMP, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
 from facechain.media.marks.origin_label import OriginLabel
-from facechain.media.marks.xmp_writer import PACKET_INSERTERS, gif_with_packet, put_packet
+from facechain.media.marks.xmp_writer import PACKET_INSERTERS, bmp_with_packet, gif_with_packet, put_packet
 from facechain.media.pixels.coded_colours import ColourCodes, read_colour_codes
 from facechain.media.pixels.frames import decoding, open_checked, read_frames, stored_orientation
 from facechain.media.pixels.full_depth_frame import OPAQUE, RGBA, turned
@@ -75,8 +75,8 @@ class BareImage:
     def encode(self, *, keep_credit: bool = False, label: OriginLabel | None = None) -> bytes:
         """Encode the pixels in the image's format. A panorama keeps its projection metadata.
 
-        With `keep_credit`, the author, copyright notice and print resolution are kept too. A GIF gets only
-        the `label`, and a BMP has no room even for that.
+        With `keep_credit`, the author, copyright notice and print resolution are kept too. A GIF or BMP gets only
+        the `label`.
         """
         image = Image.fromarray(self.rgb)
         if self.is_grey:
@@ -100,6 +100,8 @@ class BareImage:
             data = encoded(image, self.format.decoder, **options, **metadata)
         if self.format is GIF and label is not None:
             return gif_with_packet(data, label.added_to(None))
+        if self.format is BMP and label is not None:
+            return bmp_with_packet(data, label.added_to(None))
         return put_packet(data, packet) if packet and self.format in PACKET_INSERTERS else data
 
 

@@ -74,6 +74,11 @@ def gif_with_packet(data: bytes, packet: bytes) -> bytes:
     )
 
 
+def bmp_with_packet(data: bytes, packet: bytes) -> bytes:
+    """Return a BMP that was just encoded, with `packet` after its pixels, where decoders ignore it."""
+    return data[:2] + struct.pack("<I", len(data) + len(packet)) + data[6:] + packet
+
+
 def _in_png(data: bytes, packet: bytes) -> bytes:
     at = next(png_chunks(data)).end
     return data[:at] + png_packet(packet) + data[at:]

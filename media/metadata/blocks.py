@@ -23,7 +23,18 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.media.errors import MarkError
 from facechain.media.formats import chunks
 from facechain.media.formats.chunks import Chunk
-from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from facechain.media.formats.identification import (
+    AVIF,
+    BMP,
+    GIF,
+    HEIC,
+    JPEG,
+    PNG,
+    TIFF,
+    WEBP,
+    Format,
+    format_of,
+)
 from facechain.media.formats.png_text import PngText, png_texts
 
 from .heif_items import HeifItem, find_items
@@ -346,6 +357,14 @@ def _in_gif(data: bytes) -> Iterator[MetadataBlock]:
         )
 
 
+def _in_bmp(data: bytes) -> Iterator[MetadataBlock]:
+    """Yield the XMP at the very end of a BMP. The format has no field for it, so it is found by its wrapper."""
+    if data.endswith(b'<?xpacket end="w"?>') and (start := data.rfind(b"<?xpacket begin=")) > 0:
+        yield MetadataBlock(
+            kind=MetadataKind.XMP, content=data[start:], replace=lambda new: [Splice(start, len(data), new)]
+        )
+
+
 _FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[MetadataBlock]]]] = MappingProxyType(
     {
         PNG: _in_png,
@@ -355,5 +374,6 @@ _FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[MetadataBlock]
         AVIF: _in_media,
         HEIC: _in_media,
         GIF: _in_gif,
+        BMP: _in_bmp,
     }
 )

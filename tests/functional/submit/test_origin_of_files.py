@@ -208,10 +208,11 @@ def test_the_node_is_asked_about_no_refused_crop(way, form, typed, monkeypatch):
     assert [path for path in asked if path.startswith(("/v1/images", "/v1/look-ups", "/v1/objects"))] == []
 
 
-def test_a_copy_of_an_anonymised_gif_is_not_published(typed):
-    Image.open(io.BytesIO(image(1, side=64))).save(write_tree("photos", {"a.gif": b""}) / "a.gif")
+@pytest.mark.parametrize("name", ["a.gif", "a.bmp"])
+def test_a_copy_of_an_anonymised_gif_or_bmp_is_not_published(typed, name):
+    Image.open(io.BytesIO(image(1, side=64))).save(write_tree("photos", {name: b""}) / name)
     anonymize_files("photos", "ours", ALIGNED)
-    write_tree("copy", {"1.gif": Path("ours/a.gif").read_bytes()})
+    write_tree("copy", {name: Path("ours", name).read_bytes()})
     assert "anonymised" in typed(*COMMANDS["publish folder"]("copy"), code=3)
 
 

@@ -69,7 +69,7 @@ def test_only_the_pixels_around_the_face_pass_into_the_result(form):
     assert np.abs(shown(done.data) - PHOTO)[65:105, 95:130].mean() > 10
 
 
-@pytest.mark.parametrize("form", [form for form in FORMS if form != "BMP"])
+@pytest.mark.parametrize("form", FORMS)
 def test_result_says_that_it_is_anonymised(form):
     done = anonymize_image(file_of(PHOTO, form), DETECTOR, replace=False)
     assert read_origin_label(done.data) is OriginLabel.COVERED_FACES
