@@ -127,7 +127,8 @@ class _ReportedChain:
     def __init__(self, api: NodeApi, statement: bytes | None, from_height: int | None) -> None:
         self._api, self._statement = api, statement
         self._next_height = from_height
-        self._starts_at_tip = from_height is None
+        self._earlier_height = from_height - 1 if from_height else None
+        """The block before the first, until the first tip arrives. A program that has restarted has handled it."""
         self._hashes: deque[bytes] = deque(maxlen=REMEMBERED_BLOCKS)
         self._has_forgotten = False
         self._removed = 0
@@ -143,6 +144,9 @@ class _ReportedChain:
             self._next_height = event.height + 1
             self._hashes.append(event.hash)
             yield event
+        if self._earlier_height is not None and (earlier := await self._block(self._earlier_height)):
+            self._hashes.append(earlier.hash("hash"))
+        self._earlier_height = None
         while self._last_hash != event.hash:
             height = self._next_height
             block = await self._block(height) if height <= event.height else None
@@ -189,8 +193,8 @@ class _ReportedChain:
     async def _remove_last(self) -> None:
         gone = self._hashes.pop()
         self._removed += 1
-        # The fork may lie below the first tip, and the blocks from there on are new to the follower too.
-        was_first = self._starts_at_tip and not (self._hashes or self._has_forgotten)
+        # The fork may lie below the first block, and the blocks from there on are new to the follower too.
+        was_first = not (self._hashes or self._has_forgotten)
         if was_first and (block := await self._block(gone.hex())) is not None:
             self._hashes.append(block.hash("previous"))
         if self._has_forgotten and not self._hashes:

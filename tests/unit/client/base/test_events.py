@@ -144,6 +144,23 @@ async def test_fork_below_the_first_tip_reports_every_new_block(serve: Serve) ->
     assert events[1].disconnected == 2
 
 
+async def test_fork_below_the_start_height_reports_every_new_block(serve: Serve) -> None:
+    chain = {height: block(height, height, height - 1) for height in (1, 2)}
+    stream_of = connections(tip(2), tip(3, 13), chain=chain)
+
+    async def reorganise_between_connections(request: web.Request) -> web.StreamResponse:
+        response = await stream_of(request)
+        if request.path == "/v1/blocks/2":
+            chain.update({2: block(2, 12, 1), 3: block(3, 13, 12)})
+        return response
+
+    address = await serve(reorganise_between_connections)
+    async with AsyncNodeClient(address) as node, aclosing(node.events(from_height=3)) as stream:
+        event = await anext(stream)
+    assert event.height == 2
+    assert event.disconnected == 1
+
+
 async def test_pruned_block_is_an_error(serve: Serve) -> None:
     address = await serve(connections(tip(2), chain={1: block(1, 1, 0) | {"pruned": True}}))
     async with AsyncNodeClient(address) as node, aclosing(node.events(from_height=1)) as stream:
