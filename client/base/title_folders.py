@@ -1,6 +1,7 @@
 """Names a folder after a batch's title, for `produce` and `fetch`. The title may be a stranger's, so only its words are used."""
 
 import re
+import sys
 import unicodedata
 from typing import Final
 
@@ -11,8 +12,12 @@ NAME_CHARACTERS_MAX: Final = 50
 
 
 def words_of_title(title: str) -> str:
-    """Return the title's words in lower case, joined by dashes. The result may be empty."""
-    letters = unicodedata.normalize("NFKC", title).lower()
+    """Return the title's words in lower case, joined by dashes. The result may be empty.
+
+    Letters that file names cannot have in this locale are left out.
+    """
+    encoding = sys.getfilesystemencoding()
+    letters = unicodedata.normalize("NFKC", title).lower().encode(encoding, "replace").decode(encoding)
     words = "".join(letter if unicodedata.category(letter)[0] in "LMN" else "-" for letter in letters)
     return re.sub("-+", "-", words).strip("-")[:NAME_CHARACTERS_MAX].rstrip("-")
 
