@@ -38,10 +38,11 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.shared_images import LossGuard
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.statement_signing import Author
-from facechain.client.submitting.wait_argument import FINAL, WaitFor, confirmations_of
+from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, WaitFor, confirmations_of
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.system.data_dir import DataDir, default_data_dir
 from facechain.system.files.temporary import temporary_folder
+from facechain.system.resources import open_files_max
 
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
@@ -77,7 +78,9 @@ if TYPE_CHECKING:
     from .decrypting import DecryptionKey, SavedImages
 
 PATIENCE_SECONDS: Final = 60.0
-WAIT_SECONDS: Final = 300.0
+WAIT_SECONDS: Final = DefaultTimeout(300)
+FILES_PER_SUBMISSION: Final = 5
+"""A submission keeps two lock files open until it has its confirmations. The rest is left to the program."""
 
 Image: TypeAlias = Path | bytes | str
 """An image: its path, its bytes, or its pixel hash or file hash in hex.
@@ -138,6 +141,7 @@ class AsyncNodeClient:
             self.address, self._data_dir, token=self._token, patience_seconds=self._patience_seconds
         )
         self._api = await self._exit_stack.enter_async_context(api)
+        self._submissions = asyncio.Semaphore(max(open_files_max() // FILES_PER_SUBMISSION, 1))
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -532,6 +536,7 @@ class AsyncNodeClient:
             key: the signing key, which needs the submitter or producer role. See `read_key`.
             wait: the number of confirmations to wait for, or `"final"` to wait until a checkpoint covers the batch.
             timeout_seconds: how long to wait for the node and the confirmations, and then again for finality.
+                By default, finality may take up to 20 minutes from when a vote is due.
             private: publish only exact hashes, so only identical images can be found. The files, the seed and
                 the perceptual hashes stay with you.
             encrypt: like `private`, but upload the images encrypted, for viewers that you choose.
@@ -587,7 +592,9 @@ class AsyncNodeClient:
             author=key.public,
             wait=confirmations,
         )
-        receipt = await self._submitter(key, timeout_seconds, on_progress).send(request)
+        submitter = self._submitter(key, timeout_seconds, on_progress)
+        async with self._submissions:
+            receipt = await submitter.send(request)
         await self._wait_if_final(wait, (part.id for part in receipt.parts), timeout_seconds)
         return receipt
 
@@ -772,7 +779,9 @@ class AsyncNodeClient:
             parts.append(
                 replace(part, level=found.receipt, height=found.height, confirmations=found.confirmations)
             )
-        await self._wait_if_final(confirmations, (part.id for part in parts), max(deadline - clock(), 0))
+        if not isinstance(timeout_seconds, DefaultTimeout):
+            timeout_seconds = max(deadline - clock(), 0)
+        await self._wait_if_final(confirmations, (part.id for part in parts), timeout_seconds)
         return replace(receipt, parts=tuple(parts))
 
     async def retract(
@@ -940,7 +949,7 @@ class AsyncNodeClient:
 
         Args:
             statement: the id of the only statement whose receipts are wanted.
-            from_height: the first block to report. By default, the events begin with the current tip.
+            from_height: the first block to report, unless a reorganisation replaces earlier ones. By default, the events begin with the current tip.
 
         Raises:
             UnreachableError: the node cannot be reached at first, or stays away for `patience_seconds`.

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.base.display import duration_text
 from facechain.consensus.base.steps import Command, Step, StepKind
 
-from .options import DefaultTimeout
 from .output import say, say_detail, say_warning
 
 if TYPE_CHECKING:
@@ -75,7 +74,6 @@ def await_checkpoint(
             on_delay=None
             if is_quiet
             else partial(note_delay, (await client.until(deadline).params()).spacing_ms),
-            outlasts_delay=isinstance(target.timeout, DefaultTimeout),
         )
 
     final = target.ask(wait)

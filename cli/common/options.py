@@ -16,13 +16,12 @@ from typing import Any, Final, TypeVar, cast
 import click
 
 from facechain.client.base.node_url import DEFAULT_API
+from facechain.client.submitting.wait_argument import FINAL_WAIT_SECONDS, DefaultTimeout
 from facechain.system.data_dir import DataDir, default_data_dir
 
 from .path_types import PATH_OR_TEXT, PathType
 
 DEFAULT_WAIT_SECONDS: Final = 300.0
-FINAL_WAIT_SECONDS: Final = 1_200.0
-"""The default of `--timeout` with `--wait final`. Under load, a standard network needs up to 15 minutes."""
 _WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
 _OWN_API: Final = "facechain.own_api"
 
@@ -274,10 +273,6 @@ class Wait(IntEnum):
     """The value of `--wait final`. It counts as one confirmation, and the module `final_wait` waits for the rest."""
 
     FINAL = 1
-
-
-class DefaultTimeout(float):
-    """The timeout of `--wait final` without `--timeout`. The module `final_wait` extends it to the regular checkpoint."""
 
 
 class _ConfirmationsOrFinal(click.IntRange):

@@ -37,7 +37,7 @@ from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.statement_signing import Author
-from facechain.client.submitting.wait_argument import FINAL, WaitFor, confirmations_of
+from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, WaitFor, confirmations_of
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 
 BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
-WAIT_SECONDS: Final = 900.0
+WAIT_SECONDS: Final = DefaultTimeout(900)
 CLOSING_SECONDS: Final = 5.0
 
 _Found = TypeVar("_Found")

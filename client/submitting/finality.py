@@ -11,6 +11,8 @@ from facechain.client.base.errors import CheckFailedError
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 
+from .wait_argument import FINAL_WAIT_SECONDS, DefaultTimeout
+
 if TYPE_CHECKING:
     from facechain.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.client.base.low_level_client import NodeApi
@@ -31,7 +33,6 @@ async def wait_until_final(
     resume: Step | None = None,
     on_overdue: Callable[[Checkpoints, Overdue], Awaitable[None]] | None = None,
     on_delay: Callable[[int, int], None] | None = None,
-    outlasts_delay: bool = False,
 ) -> int:
     """Wait until a checkpoint that auditors can follow covers the statements and `height`, and return its height.
 
@@ -40,12 +41,14 @@ async def wait_until_final(
 
     `on_overdue` is called when the node begins to report a registration as overdue. The wait goes on, because a
     witness may still start. `on_delay` is called at the start if witnesses will not vote early. It gets the height
-    of the last statement's block, and the number of blocks until the regular vote. With `outlasts_delay`, the timeout
+    of the last statement's block, and the number of blocks until the regular vote. A `DefaultTimeout`
     then begins only when that vote is due.
 
     Raises:
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
     """
+    if outlasts_delay := isinstance(timeout_seconds, DefaultTimeout):
+        timeout_seconds = FINAL_WAIT_SECONDS
     clock = asyncio.get_running_loop().time
     started, waiting = clock(), list(statements)
     deadline = started + timeout_seconds

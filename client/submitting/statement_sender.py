@@ -165,7 +165,7 @@ class StatementSender:
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
         status = await self._client.status()
         check_final_blocks(status)
-        async with signing_lock(self.batch.outbox.root, statement.author):
+        async with signing_lock(self.batch.outbox.root, statement.author, self._timeout_seconds):
             if unused := range(await next_sequence(self._client, statement.author), statement.sequence):
                 await check_in_step(self._client, self.batch, status)
             for sequence in unused:
@@ -276,7 +276,7 @@ class StatementSender:
                 await self._check_links()
                 self.signing_key()  # it may ask for a passphrase, for which no other program should wait
             try:
-                async with signing_lock(self.batch.outbox.root, self.batch.keys[0]):
+                async with signing_lock(self.batch.outbox.root, self.batch.keys[0], self._timeout_seconds):
                     if statement is None:
                         sequence = await next_sequence(self._client, self.batch.keys[0])
                         # Another program may have registered the same meanwhile. One that does not share

@@ -58,7 +58,7 @@ class Author:
 
         status = await self.greet(client)
         check_final_blocks(status)
-        async with signing_lock(self.outbox, self.key.public):
+        async with signing_lock(self.outbox, self.key.public, timeout):
             sequence = await next_sequence(client, self.key.public)
             statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)
             try:

@@ -10,6 +10,12 @@ WaitFor: TypeAlias = int | Literal["final"]
 """A number of confirmations, or `"final"` to wait until a checkpoint covers the statement."""
 
 FINAL: Final = "final"
+FINAL_WAIT_SECONDS: Final = 1_200.0
+"""The default time limit for finality. Under load, a standard network needs up to 15 minutes."""
+
+
+class DefaultTimeout(float):
+    """A timeout that the caller did not choose. A wait for finality takes `FINAL_WAIT_SECONDS` in its place."""
 
 
 def confirmations_of(wait: object, timeout_seconds: object) -> int:

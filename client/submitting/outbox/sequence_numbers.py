@@ -7,12 +7,13 @@ statement may be sent after another one has taken its number.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Hashable
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
+from weakref import WeakValueDictionary
 
-from facechain.client.base.errors import NotFoundError
+from facechain.client.base.errors import NotFoundError, RefusedError
 from facechain.client.base.responses import Receipt
 from facechain.system.files.locks import file_lock
 
@@ -38,6 +39,10 @@ LOCK_POLLS_MAX: Final = 500
 
 Without this limit, a suspended process that holds the lock could delay a revocation.
 """
+TURN_SECONDS_MIN: Final = 60.0
+"""A task waits at least this long for the other tasks that sign with its key. One request may be retried for 45 s."""
+
+_turns: Final = WeakValueDictionary[Hashable, asyncio.Lock]()
 
 
 async def next_sequence(client: NodeApi, author: bytes) -> int:
@@ -72,12 +77,28 @@ async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatu
 
 
 @asynccontextmanager
-async def signing_lock(outbox: Path | None, author: bytes) -> AsyncIterator[None]:
-    """Hold a lock that makes programs with the same outbox and key sign one at a time.
+async def signing_lock(
+    outbox: Path | None, author: bytes, timeout_seconds: float = TURN_SECONDS_MIN
+) -> AsyncIterator[None]:
+    """Hold a lock that makes tasks and programs with the same outbox and key sign one at a time.
 
-    Hold it from choosing a sequence number until the node has the statement.
+    Hold it from choosing a sequence number until the node has the statement. The tasks of one event loop queue
+    for it, and never go on without it, because none of them can be suspended while the others run.
+
+    Raises:
+        RefusedError: the tasks ahead of this one did not finish within `timeout_seconds`.
     """
+    turn = _turns.setdefault((asyncio.get_running_loop(), outbox, author), asyncio.Lock())
+    try:
+        async with asyncio.timeout(max(timeout_seconds, TURN_SECONDS_MIN)):
+            await turn.acquire()
+    except TimeoutError as error:
+        raise RefusedError(
+            "nothing more was signed, because other tasks are still waiting for the node to accept this key's statements",
+            advice="try again later",
+        ) from error
     with ExitStack() as stack:
+        stack.callback(turn.release)
         for _ in range(LOCK_POLLS_MAX):
             if outbox is None or _try_lock(stack, _lock_path(outbox, author)):
                 break

@@ -3,13 +3,15 @@
 import asyncio
 import hashlib
 import re
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from facechain.cli.common.options import FINAL_WAIT_SECONDS
+from facechain.client import CheckFailedError, NodeClient
 from facechain.client.submitting import finality
+from facechain.client.submitting.wait_argument import FINAL_WAIT_SECONDS
 from support.governance import LAB, governance
 from support.pictures import make_picture
 
@@ -90,6 +92,25 @@ def test_wait_final_without_a_timeout_lasts_until_the_regular_checkpoint(net, mo
     code, text = net.run("role propose --grant submitter new --key alice --wait final")
     assert (code, "final: proofs" in text) == (0, True), text
     assert re.search(r"about \d+ days", text)
+
+
+@pytest.mark.parametrize("has_timeout", [False, True])
+def test_python_waits_for_finality_as_long_as_the_commands(net, monkeypatch, has_timeout):
+    async def vote_instead_of_sleeping(_seconds):
+        await asyncio.to_thread(net.checkpoint)
+
+    replaced = SimpleNamespace(get_running_loop=asyncio.get_running_loop, sleep=vote_instead_of_sleeping)
+    monkeypatch.setattr(finality, "asyncio", replaced)
+    monkeypatch.setattr(finality, "POLL_SECONDS", 8 * 60)  # what an idle standard network may need
+    options = {"timeout_seconds": 300} if has_timeout else {}
+    outcome = pytest.raises(CheckFailedError, match="not final after 300 s") if has_timeout else nullcontext()
+    with NodeClient() as node:
+        with outcome:
+            node.submit([make_picture(1).data], key=LAB, wait="final", **options)
+        receipt = node.submit([make_picture(2).data], key=LAB)
+        with pytest.raises(CheckFailedError, match="not final") if has_timeout else nullcontext():
+            node.wait(receipt, confirmations="final", **options)
+        assert (node.ask(lambda api: api.checkpoints()).final_height > 0) is not has_timeout
 
 
 def test_wait_final_of_the_last_vote_ends_at_once(net):
