@@ -98,11 +98,13 @@ def _result(
         result = Result.WITHDRAWN
     revocations = snapshot.revocations()
     reasons = [reason for part in parts for reason in _reasons(snapshot, revocations, part, member)]
+    is_valid_batch = member is None and result is result_of(reasons) is Result.VERIFIED
     status = {
         "member": None if member is None else member.stem,
         "member_author": None if member is None else member.part.provenance.author.hex(),
         "reasons": reasons_view(tuple(dict.fromkeys(reasons))),
         "has_changed": result is Result.VERIFIED and result_of(reasons) is not Result.VERIFIED,
+        "unlisted": sum(_count_unlisted(snapshot, part) for part in parts) if is_valid_batch else 0,
         "as_of_ms": min(part.claim.as_of_ms for part in parts),
     }
     is_other_picture = has_image and member is None and result is not Result.UNVOUCHED
@@ -113,6 +115,14 @@ def _result(
         "detail": "",
         "batch": _batch_view(snapshot, batch) | status,
     }
+
+
+def _count_unlisted(snapshot: ChainSnapshot, part: BatchPart) -> int:
+    """Count the images of a part that a new proof would list as withdrawn or erased, and that this one does not."""
+    if (place := snapshot.chain.place_of(part.id)) is None:
+        return 0
+    removals = snapshot.left_out().removals(place, part.records)
+    return len({*removals.withdrawn, *removals.erased} - part.withdrawn - part.erased)
 
 
 def _refusal(verdict: str, detail: str) -> dict[str, Any]:

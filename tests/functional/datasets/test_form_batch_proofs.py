@@ -110,11 +110,27 @@ def test_batch_proof_alone_and_with_an_image_in_either_field(image_node, tmp_pat
     put(image_node, Retract(target=batch.parts[0], record=1, reason="flawed"))
     newer = fetch(image_node, batch, tmp_path / "newer")
     assert found(send(image_node, image=portrait(1), proof=newer), "proof") == ["withdrawn"]
-    assert "It lists 1 image as withdrawn" in send(image_node, image=newer)
+    page = send(image_node, image=newer)
+    assert "It lists 1 image as withdrawn" in page
+    assert "out of date" not in page
     put(image_node, Retract(target=batch.model, record=None, reason="<b>flawed"))
     page = send(image_node, image=proof)
     assert "valid, but out of date" in page
     assert "&lt;b&gt;flawed" in page
+
+
+def test_batch_proof_alone_is_out_of_date_once_an_image_is_withdrawn(image_node, tmp_path):
+    earlier = register(image_node, tmp_path / "earlier", 1)
+    batch = register(image_node, tmp_path / "batch", 4, parts=2)
+    proof = fetch(image_node, batch, tmp_path / "set")
+    for part, count in ((batch.parts[1], "1 image"), (earlier.parts[0], "2 images")):
+        put(image_node, Retract(target=part, record=0, reason="flawed"))
+        page = send(image_node, image=proof)
+        assert re.search(f"valid, but out of date.*does not list {count} that", text_of(page))
+        assert 'class="verdict verified"' not in page
+        assert "Do not use the batch" not in page
+    assert "out of date" not in send(image_node, image=portrait(1), proof=proof)
+    assert "out of date" not in send(image_node, image=fetch(image_node, batch, tmp_path / "newer"))
 
 
 def test_result_for_an_image_is_about_that_image_its_part_and_its_key(image_node, tmp_path):
