@@ -9,7 +9,7 @@ from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide, hide_statement
 from facechain.node.maintenance import prune
 from facechain.node.wire import connection
-from support.api import register, serve, write_objects
+from support.api import TOKEN, bearer, register, serve, write_objects
 from support.chain import ADMIN, SUBMITTER, ChainBuilder
 from support.file_requests import Authors, ask
 from support.live import live_node
@@ -44,6 +44,17 @@ async def test_strip_links_blocks_folds_empty_ones_and_marks_finality():
                 assert f'href="./block/{active[previous].hash.hex()}"' in shown[height]
             assert "5 images" in shown[1]
             assert f"<code>{nonce}</code>" in shown[1]
+
+
+async def test_closed_node_says_what_its_operator_must_do_before_a_node_joins():
+    for is_closed in (False, True):
+        async with (
+            serve(read_token=is_closed) as served,
+            served.session.get(f"{served.server.url}/network", headers=bearer(TOKEN)) as response,
+        ):
+            before_command, command, _ = (await response.text()).partition("facechain node start --peers")
+        assert command
+        assert ("mirror_peers" in before_command) == is_closed
 
 
 async def test_strip_leaves_out_images_that_are_withheld(tmp_path):
