@@ -33,7 +33,7 @@ from facechain.node.api.views.revocation_status import reasons_view
 from facechain.node.proofs.revocation_status import RevocationReader
 
 from .audit_result import Upload
-from .revocation_status import current_reasons
+from .revocation_status import current_reasons, is_out_of_date
 
 
 async def check_batch_proof(context: ApiContext, data: bytes, upload: Upload | None) -> dict[str, Any]:
@@ -103,7 +103,7 @@ def _result(
         "member": None if member is None else member.stem,
         "member_author": None if member is None else member.part.provenance.author.hex(),
         "reasons": reasons_view(tuple(dict.fromkeys(reasons))),
-        "has_changed": result is Result.VERIFIED and result_of(reasons) is not Result.VERIFIED,
+        "has_changed": is_out_of_date(result, reasons),
         "unlisted": sum(_count_unlisted(snapshot, part) for part in parts) if is_valid_batch else 0,
         "as_of_ms": min(part.claim.as_of_ms for part in parts),
     }

@@ -47,9 +47,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         result = await context.reader.view(lambda snapshot: audit_view(snapshot, upload, lookup))
     checked = saved = None
     if looks_like_result(proof):
-        saved = await context.reader.run(
-            partial(check_signed_result, context, proof, upload.file_hash if upload else None)
-        )
+        saved = await check_signed_result(context, proof, upload.file_hash if upload else None)
     elif is_batch_proof(proof):
         checked = await check_batch_proof(context, proof, upload)
     elif proof:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.audit.batch_evidence import MAGIC as BATCH_MAGIC
-from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import MAGIC, Evidence
@@ -19,7 +19,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.revocation_status import reasons_view
 
 from .audit_result import Upload
-from .revocation_status import current_reasons
+from .revocation_status import current_reasons, is_out_of_date
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)
 WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
@@ -57,10 +57,10 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
     image = evidence.record.index, record.pixel_hash
     current = (
         current_reasons(snapshot, snapshot.revocations(), evidence.batch.statement.id, image)
-        if judgement.result is Result.VERIFIED
+        if judgement.result is not Result.FAILED
         else None
     )
-    has_changed = result_of(current or ()) is not Result.VERIFIED
+    has_changed = is_out_of_date(judgement.result, current)
     return {
         "has_changed": has_changed,
         "verdict": judgement.result.value,

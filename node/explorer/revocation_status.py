@@ -6,6 +6,8 @@ the same status as its batch, so the batch is checked only once.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import Reason
@@ -82,10 +84,13 @@ def current_reasons(
 ) -> tuple[Reason, ...] | None:
     """Return what speaks against a batch now, or against its `image`, given by its position and its pixel hash.
 
-    An uploaded proof shows no later withdrawal, so it is compared with this. None means that the chain lacks the batch.
+    An uploaded proof or signed result shows no later withdrawal, so it is compared with this. None means that the
+    chain lacks the batch, or the batch has no such position.
     """
     place = snapshot.chain.place_of(batch)
     if place is None or (header := snapshot.chain.header_at(place)[1].batch) is None:
+        return None
+    if image is not None and not 0 <= image[0] < header.record_count:
         return None
     own = None if image is None else revocations.of_record(RecordPlace(place.height, place.index, image[0]))
     if own is None:
@@ -94,3 +99,9 @@ def current_reasons(
     if deciding is not None and status_in_batch(own, deciding.reasons) is not result_of(own):
         return deciding.reasons
     return own
+
+
+def is_out_of_date(stated: Result, current: Sequence[Reason] | None) -> bool:
+    """Return whether the result of `current_reasons` is worse than what an uploaded proof or signed result states."""
+    is_open = stated in {Result.VERIFIED, Result.DISPUTED}
+    return is_open and result_of(current or ()) not in {Result.VERIFIED, stated}

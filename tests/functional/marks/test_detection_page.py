@@ -2,6 +2,7 @@
 
 import base64
 import io
+import json
 import re
 from pathlib import Path
 from urllib.parse import urljoin
@@ -9,6 +10,9 @@ from urllib.parse import urljoin
 import aiohttp
 from PIL import Image
 
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import NodeKey, Purpose
+from facechain.consensus.payloads import Retract
 from facechain.media.marks.facts.trust_lists import TrustLists
 from facechain.node.api.routes import ROUTES
 from support.api import TOKEN, Served, register, serve, write_objects
@@ -157,9 +161,7 @@ async def test_a_signed_answer_is_checked_by_the_page() -> None:
 
     image = make_picture(901).data
     async with serve() as served:
-        answer = base64.b64decode(
-            re.findall('application/json;base64,([^"]+)', (await ask(served, image))[1])[0]
-        )
+        answer = await signed_answer(served, image)
         verdict, page = await check(served, answer)
         assert (verdict, "signed by this node" in page, "No sign of AI generation" in page) == (
             "verified",
@@ -172,6 +174,44 @@ async def test_a_signed_answer_is_checked_by_the_page() -> None:
             assert (await check(served, changed))[0] == "failed"
     async with serve() as another:
         assert (await check(another, answer))[0] == "unvouched"
+
+
+async def signed_answer(served: Served, image: bytes) -> bytes:
+    return base64.b64decode(re.findall('application/json;base64,([^"]+)', (await ask(served, image))[1])[0])
+
+
+async def test_signed_answer_alone_is_out_of_date_once_its_image_is_withdrawn() -> None:
+    async with serve() as served:
+        collection = await register(served.node)
+        first, second = (picture.data for picture in collection.pictures[:2])
+        old, other = await signed_answer(served, first), await signed_answer(served, second)
+        await served.node.put(SUBMITTER, Retract(target=collection.batch.id, record=0, reason="<b>flawed"))
+        await served.node.seal()
+        page = answer_of((await ask(served, old))[1])
+        assert re.search("valid, but out of date.*&lt;b&gt;flawed.*Do not use the image", page, re.DOTALL)
+        assert 'class="verdict verified"' not in page
+        for current in (other, await signed_answer(served, first)):
+            assert "out of date" not in (await ask(served, current))[1]
+
+
+async def test_signed_answer_with_a_malformed_registration_is_still_shown() -> None:
+    async with serve() as served:
+        image = (await register(served.node)).pictures[0].data
+        content, key = json.loads(await signed_answer(served, image)), NodeKey.from_seed(bytes(range(32)))
+        del content["signature"]
+        content["detector"]["node_key"] = key.public.hex()
+        good, network = content["detection"]["registration"], bytes.fromhex(content["detector"]["network_id"])
+        changes = [{"record_index": value} for value in (-1, 2**70, "0", None)]
+        changes += [{name: value} for name in ("batch", "pixel_hash", "result") for value in ("", "ab", [])]
+        for registration in ("text", [1], {}, *(good | change for change in changes)):
+            content["detection"]["registration"] = registration
+            digest = sha256(
+                json.dumps(content, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
+            )
+            signature = key.sign(Purpose.DETECTION_RESULT, network, digest)
+            status, page = await ask(served, json.dumps(content | {"signature": signature.hex()}).encode())
+            assert status == 200, registration
+            assert 'data-saved-result="unvouched"' in page
 
 
 async def test_the_node_keeps_no_image_that_it_checks(tmp_path: Path, monkeypatch) -> None:
