@@ -6,21 +6,26 @@ A table is named `metadata` or `labels`, and is CSV or JSON Lines. Each column g
 
 from __future__ import annotations
 
+import io
 import json
 import math
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import PurePosixPath
 from typing import Final
 
 from facechain.gan.errors import DatasetError
-from facechain.system.files.text_tables import file_column, json_rows, typed_column
+from facechain.media.formats.identification import IMAGE_SUFFIXES
+from facechain.system.errors import FileRejected
+from facechain.system.files.text_decoding import decode_text
+from facechain.system.files.text_tables import SAMPLE_BYTES, file_column, json_rows, read_csv, typed_column
 
 from .csv_tables import MAX_TABLE_BYTES, first_line, read_table, read_text, split_cell_lines
 from .ingest_statistics import IngestStatistics
-from .label_path_matching import PERSON_COLUMNS, TableValues, match_tables
+from .label_path_matching import PERSON_COLUMNS, TableValues, match_tables, names_any
 from .list_files import File
 
 MAX_COLUMNS: Final = 256
@@ -50,15 +55,21 @@ class LabelTables:
         self._names: dict[str, None] = {}
         self._problems: defaultdict[str, list[str]] = defaultdict(list)
         self._unusable: list[DatasetError] = []
-        self._passed_over: list[DatasetError] = []
-        """The errors for files that may or may not be meant as label tables."""
+        self._passed_over: list[tuple[DatasetError, set[str] | None]] = []
+        """The error for each file that may or may not be meant as a label table, and the files that it lists."""
 
-    def unusable(self, *, has_labels: bool) -> DatasetError | None:
-        """Return why a label table was not used, or None if all were. Call `columns` first.
+    def unusable(self, paths: Sequence[str], *, has_labels: bool, has_people: bool) -> DatasetError | None:
+        """Return why a label table of the images `paths` was not used, or None if all were. Call `columns` first.
 
-        A table with another name counts only if the folder has no labels at all.
+        A table with another name counts only if no table has given any labels. If the subfolders name the people,
+        those may be all the labels that the author has, so a table that is plainly about other things does not count.
         """
-        return next(iter(self._unusable if has_labels else (*self._unusable, *self._passed_over)), None)
+        doubtful = (
+            error
+            for error, listed in (() if has_labels else self._passed_over)
+            if not has_people or listed is None or _names_any(listed, paths)
+        )
+        return next(chain(self._unusable, doubtful), None)
 
     def take(self, file: File) -> bool:
         """Read `file` if it is a label table, and return whether it is used. Nothing of a malformed one is used."""
@@ -77,15 +88,17 @@ class LabelTables:
                     "tables ignored because they are not named like labels.csv or metadata.jsonl"
                 ].append(file.path)
                 error = DatasetError(f"{file.path} is not read as a label table", advice=_NAMING_ADVICE)
-                self._passed_over.append(error)
+                self._passed_over.append((error, _listed_files(file)))
             return False
         rows = [_row(*item) for item in (_json_rows if ".jsonl" in name else _csv_rows)(file)]
         if not any(row.file for row in rows):
             place = f"{file.path}, which starts with {first_line(file)[:80]!r}"
             self._problems["tables with no labels or no `file_name` column"].append(place)
             error = DatasetError(f"{place}, has no labels or no `file_name` column", advice=_COLUMN_ADVICE)
-            # Some programs keep a list of classes in `labels.txt`.
-            (self._passed_over if name == "labels.txt" else self._unusable).append(error)
+            if name == "labels.txt":  # some programs keep a list of classes there
+                self._passed_over.append((error, _listed_files(file)))
+            else:
+                self._unusable.append(error)
             return False
         names = self._names | dict.fromkeys(name for row in rows for name in row.cells)
         if len(names) > MAX_COLUMNS:
@@ -153,6 +166,36 @@ class LabelTables:
                         "rows that match several images" if counts[row.file] else "rows that match no image"
                     )
                     self._problems[kind].append(f"{table} line {row.line}")
+
+
+def _listed_files(file: File) -> set[str] | None:
+    """Return the cells at the start of a table that may name images, or None if the table cannot be read as text."""
+    if not file.path.lower().endswith((".csv", ".tsv", ".jsonl", ".txt")):
+        return None
+    try:
+        with file.open() as opened:
+            text = decode_text(opened.read(SAMPLE_BYTES), "replace")
+        if file.path.lower().endswith(".jsonl"):
+            rows = [cells for _, _, cells in json_rows(text) if cells]
+        else:
+            data = text.encode()
+            table = read_csv(
+                file.path, lambda: io.BytesIO(data), lambda names: bool(file_column(names)), strict=False
+            )
+            rows = (
+                [dict(zip(table.headings, cells, strict=False)) for _, cells in table.rows] if table else []
+            )
+    except FileRejected:
+        return None
+    named = {str(row[column]) for row in rows if (column := file_column(row))}
+    cells = {cell.strip() for cell in re.split(r'[,;|"\t\n]', text)}
+    return {name for name in named if "." not in name} | {
+        cell for cell in named | cells if PurePosixPath(cell).suffix.lower() in IMAGE_SUFFIXES
+    }
+
+
+def _names_any(listed: set[str], paths: Sequence[str]) -> bool:
+    return bool(listed) and names_any(TableValues(folder="", values=dict.fromkeys(listed, "listed")), paths)
 
 
 def _row(line: int, cells: Cells) -> _Row:

@@ -124,7 +124,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         verdict=GeneratorVerdict.of_all(verdicts),
         terms=combined_terms([*terms, *_terms_behind_links(path, on_disk)]),
         labels=labels,
-        unusable_table=tables.unusable(has_labels=bool(labels.columns or labels.people)),
+        unusable_table=tables.unusable(names, has_labels=bool(columns), has_people=bool(labels.people)),
     )
 
 

@@ -130,6 +130,29 @@ def test_publishing_labels_is_refused_for_an_unusable_table(capsys, name, conten
     assert not Path("batch").exists()
 
 
+@pytest.mark.parametrize(
+    "name, content, code",
+    [
+        ("labels.xlsx", b"PK", 3),
+        ("attributes.csv", b"file,hair\nalice/b.png,red\n", 3),
+        ("attributes.csv", b"image_id;hair\nb;r\xe9d\n", 3),
+        ("attributes.csv", b"picture,hair\nb.png,red\n", 3),
+        ("attributes.jsonl", b'{"image_id": "b", "hair": "red"}', 3),
+        ("log.csv", b"step,grade\n1,b\n", 0),
+        ("voices.csv", b"file,grade\nb.wav,c\nother.png,c\n", 0),
+        ("labels.txt", b"alice\nbob\n", 0),
+        ("notes.md", b"", 0),
+    ],
+)
+def test_person_folders_do_not_stand_in_for_a_table_that_is_passed_over(capsys, name, content, code):
+    for file, person in zip(NAMES, ("alice", "alice", "bob"), strict=True):
+        (THEIRS / person).mkdir(exist_ok=True)
+        (THEIRS / file).rename(THEIRS / person / file)
+    (THEIRS / name).write_bytes(content)
+    assert run([*PRODUCE, "--folders-are-people"]) == code
+    assert (f"{name} is not read as a label table" in joined(capsys.readouterr().err)) == bool(code)
+
+
 def test_row_is_found_although_its_name_has_another_kind_of_space():
     tables = LabelTables(["a 1.png", "a 2.png"])
     tables.add_text("labels.csv", "file,age\na\N{NO-BREAK SPACE}1.png,30\n".encode())
