@@ -1,7 +1,7 @@
 """Builds the contact sheet, an HTML page on which a person checks anonymised images for missed faces.
 
 The page links to the result files and embeds no pixels. So it cannot show an original, and a deleted result
-disappears from it too. It has no script: a click enlarges an image by making it the target of the address.
+disappears from it too. It has no script: a click enlarges an image by opening it as a popover, which Esc closes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ _HEAD: Final = """<!doctype html>
 body { font: 16px/1.4 system-ui, sans-serif; margin: 1.5rem; }
 section { display: flex; flex-wrap: wrap; gap: 1rem; }
 figure { margin: 0; width: min-content; }
-.view > a { display: block; position: relative; width: max-content; }
+.view { display: block; position: static; width: auto; height: auto; margin: 0; padding: 0; border: 0; overflow: visible; }
+.view > button { display: block; position: relative; width: max-content; padding: 0; border: 0; background: none; cursor: zoom-in; }
 img { display: block; width: auto; height: auto; min-width: 8rem; max-width: min(30rem, 85vw); max-height: 30rem; }
 svg { position: absolute; inset: 0; width: 100%; height: 100%; }
 rect { fill: none; stroke: #0c6; stroke-width: 2; vector-effect: non-scaling-stroke; }
@@ -38,13 +39,13 @@ rect.filled { stroke: #f80; stroke-dasharray: 6 3; }
 rect.dropped { stroke: #999; stroke-dasharray: 2 3; }
 rect.kept { stroke: #f2f; stroke-dasharray: 2 3; }
 .view nav, .view .full { display: none; }
-.view:target, .view:has(:target) { position: fixed; inset: 0; z-index: 1; overflow: auto; background: #222; }
-.view:target nav, .view:has(:target) nav { display: block; position: fixed; top: 0; left: 0; padding: 0.4rem; background: #fff; }
-.view:target > a, .view:has(:target) > a { margin: auto; }
-.view:target img { min-width: min(32rem, 100vw, 60vh); max-width: 100vw; max-height: 100vh; }
-.view:target .full { display: block; position: absolute; inset: 0; width: auto; cursor: zoom-in; }
-.view:has(:target) img { max-width: none; max-height: none; }
-nav a { margin: 0 0.4rem; }
+.view:popover-open { position: fixed; overflow: auto; background: #222; }
+:popover-open nav { display: block; position: fixed; top: 0; left: 0; padding: 0.4rem; background: #fff; }
+.view:popover-open > button { margin: auto; cursor: auto; }
+:popover-open img { min-width: min(32rem, 100vw, 60vh); max-width: 100vw; max-height: 100vh; }
+:popover-open:not(:has(:checked)) .full { display: block; position: absolute; inset: 0; cursor: zoom-in; }
+:popover-open:has(:checked) img { max-width: none; max-height: none; }
+nav > * { margin: 0 0.4rem; }
 .no-face { order: -1; }
 .no-face figcaption::after { content: ": no face found"; font-weight: bold; }
 figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
@@ -53,7 +54,7 @@ figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 """
 _INSTRUCTIONS: Final = """<p><b>Look for faces without a frame: these are real faces that were missed.</b> A green frame marks a new face, a dashed orange
 one a cover, a dotted violet one a real face that was kept on purpose, and a grey one a detection that was left visible. Click an image to enlarge it, and click again to see it at full
-size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot display TIFF or HEIC files, so open those in an image viewer.</p>
+size. Esc closes it. To correct a result, run the command again with <code>--review</code>. Most browsers cannot display TIFF or HEIC files, so open those in an image viewer.</p>
 """
 
 
@@ -131,10 +132,11 @@ def figure(name: str, entry: ResultEntry | None, *, remark: str = "") -> bytes:
     bare = frames and f'<a href="{address}">Without frames</a>'
     target = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
     return (
-        f'<{tag}><div class="view" id="{target}"><span id="{target}-full"></span>'
-        f'<a href="#{target}"><img src="{address}" alt="{escape(name)}" loading="lazy">{frames}</a>'
-        f'<a class="full" href="#{target}-full" aria-label="Full size"></a>'
-        f'<nav><a href="#-">Close</a><a href="#{target}-full">Full size</a>{bare}{escape(name)}</nav>'
+        f'<{tag}><div class="view" id="{target}" popover><button popovertarget="{target}" popovertargetaction="show">'
+        f'<img src="{address}" alt="{escape(name)}" loading="lazy">{frames}</button>'
+        f'<label class="full" for="{target}-full"></label>'
+        f'<nav><button popovertarget="{target}">Close</button>'
+        f'<label><input type="checkbox" id="{target}-full">Full size</label>{bare}{escape(name)}</nav>'
         f"</div><figcaption>{escape(name)}{fills}</figcaption></figure>\n"
     ).encode(errors="replace")
 

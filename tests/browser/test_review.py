@@ -95,8 +95,14 @@ async def draw_a_box_while_zoomed(page, root):
 async def enlarge_on_the_sheet(page, root):
     await page.goto((root / "out" / "contact-sheet.html").as_uri())
     figure = page.locator("figure", has_text=MARKUP)
-    await figure.locator("a").first.click()
-    await figure.get_by_label("Full size").click()
+    small = await figure.locator("img").bounding_box()
+    await figure.locator("img").click(force=True)
+    await expect(figure.get_by_text("Close")).to_be_visible()
+    await page.keyboard.press("Escape")
+    await expect(figure.get_by_text("Close")).to_be_hidden()
+    assert (await figure.locator("img").bounding_box())["width"] == small["width"]
+    await page.keyboard.press("Enter")
+    await figure.locator(".full").click()
     boxes = [await figure.locator(part).bounding_box() for part in ("img", "svg")]
     assert (boxes[0]["width"], boxes[0]) == (2000, boxes[1])
     await expect(figure.locator("rect")).to_be_visible()
