@@ -21,7 +21,14 @@ from facechain.gan.errors import DatasetError
 from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.system.errors import FileRejected
 from facechain.system.files.text_decoding import decode_text
-from facechain.system.files.text_tables import SAMPLE_BYTES, file_column, json_rows, read_csv, typed_column
+from facechain.system.files.text_tables import (
+    LABEL_TABLE_NAME,
+    SAMPLE_BYTES,
+    file_column,
+    json_rows,
+    read_csv,
+    typed_column,
+)
 
 from .csv_tables import MAX_TABLE_BYTES, first_line, read_table, read_text, split_cell_lines
 from .ingest_statistics import IngestStatistics
@@ -29,7 +36,6 @@ from .label_path_matching import PERSON_COLUMNS, TableValues, match_tables, name
 from .list_files import File
 
 MAX_COLUMNS: Final = 256
-_TABLE_NAME: Final = re.compile(r"(metadata|labels)(\.(jsonl|csv|tsv|txt))+")
 _OTHER_TABLE: Final = re.compile(r".*\.(jsonl|csv|tsv|xlsx?|ods|parquet)|(metadata|labels|dataset)\.json")
 _NO_HEADING: Final = re.compile(r"|unnamed: \d+")
 """Matches the heading of the row numbers that pandas adds."""
@@ -82,7 +88,7 @@ class LabelTables:
 
     def _read(self, file: File) -> bool:
         name = PurePosixPath(file.path).name.lower()
-        if not _TABLE_NAME.fullmatch(name):
+        if not LABEL_TABLE_NAME.fullmatch(name):
             if _OTHER_TABLE.fullmatch(name):
                 self._problems[
                     "tables ignored because they are not named like labels.csv or metadata.jsonl"

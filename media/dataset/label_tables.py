@@ -14,6 +14,7 @@ from collections import defaultdict, deque
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -30,6 +31,7 @@ from facechain.system.files.text_tables import (
     typed_column,
 )
 
+from .inexact_names import InexactNames
 from .table import FILE_NAME
 
 TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")
@@ -110,8 +112,20 @@ class LabelRow:
 class LabelTables:
     """The rows of a data set's tables, by the image files that they name."""
 
-    def __init__(self, images: Iterable[str], files: Container[str] = (), folder: Path | None = None) -> None:
-        """`images` has the paths of the visible image files, and `files` those of all files, which are in `folder`."""
+    def __init__(
+        self,
+        images: Iterable[str],
+        files: Collection[str] = (),
+        folder: Path | None = None,
+        *,
+        is_batch: bool = False,
+    ) -> None:
+        """`images` has the paths of the visible image files, and `files` those of all files, which are in `folder`.
+
+        In a batch folder, facechain has numbered the images. A number in an author's table may mean another image,
+        so with `is_batch`, a row must have the file's exact name.
+        """
+        self._is_batch = is_batch
         roots = () if folder is None else (folder.absolute(), folder.resolve())
         self._roots = {f"{root.as_posix()}/" for root in roots}
         self._files = files
@@ -195,16 +209,31 @@ class LabelTables:
                 raise
         if found or table.name not in self.unusable:
             self.tables.append(table)
-        for path, row in found:
+        self._tie(table, found)
+
+    def _tie(self, table: LabelTable, rows: Iterable[tuple[str, LabelRow]]) -> None:
+        """Tie rows to the images that they name. An inexact name counts only if the table has no other for its image."""
+        names: defaultdict[str, set[str]] = defaultdict(set)
+        inexact: list[tuple[str | None, str, LabelRow]] = []
+        for path, row in rows:
             place = self._find(table, path, self._files) or self._place(table, path)
             if place in self._files and place not in self._images:
                 # The row is about a hidden or unknown file, and says nothing about an image of the same name.
                 self.leading_out += [(table.name, path)] if table.is_loaded else []
                 self._untied[place].append(row)
-            elif (image := self._find(table, path) or self._by_name(path)) is None:
-                self._untied[place].append(row)
-            else:
+            elif (image := self._find(table, path) or self._by_name(path)) is not None:
                 self._rows[image].append(row)
+            else:
+                if (image := self._by_inexact_name(table, path)) is not None:
+                    names[image].add(place)
+                inexact.append((image, place, row))
+        single = {
+            image
+            for image, places in names.items()
+            if len(places) == 1 and not any(row.table is table for row in self.rows_of(image)[-1:])
+        }
+        for image, place, row in inexact:
+            (self._rows[image] if image in single else self._untied[place]).append(row)
 
     def _place(self, table: LabelTable, path: str) -> str:
         """Return where a path in a table leads, relative to the data set. An absolute path may lead into it too."""
@@ -227,6 +256,14 @@ class LabelTables:
                 name = _base_name(image)
                 self._by_base_name[name] = None if name in self._by_base_name else image
         return self._by_base_name.get(_base_name(path))
+
+    def _by_inexact_name(self, table: LabelTable, path: str) -> str | None:
+        image = None if self._is_batch else self._inexact_names.find(table.name, path)
+        return image if image in self._images else None
+
+    @cached_property
+    def _inexact_names(self) -> InexactNames:
+        return InexactNames(self._images, self._files)
 
     def _other_files(
         self, table: LabelTable, values: Mapping[str, object], *, is_row: bool = True

@@ -310,7 +310,7 @@ class Contents:
             self.not_checked[name] = cause
 
     def _read_tables(self, columnar: Sequence[str]) -> None:
-        self.tables = LabelTables(self.images, self.names, self.path)
+        self.tables = LabelTables(self.images, self.names, self.path, is_batch=self.location is not None)
         for name in columnar:
             self._open_columnar(name)
         if self.images:  # a table beside image files is not what holds the images

@@ -41,6 +41,8 @@ FILE_COLUMNS: Final = (
     "image_id",
 )
 """The columns that may name a row's file, in order of preference."""
+LABEL_TABLE_NAME: Final = re.compile(r"(metadata|labels)(\.(jsonl|csv|tsv|txt))+")
+"""Matches the file name, in lower case, of a table that is meant to label the images beside it."""
 
 _ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
 """Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""

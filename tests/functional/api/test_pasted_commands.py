@@ -1,6 +1,7 @@
 """A stranger filters a published folder, and runs the commands and the Python sample that its pages print."""
 
 import html
+import io
 import re
 import shlex
 from hashlib import sha256
@@ -8,6 +9,8 @@ from pathlib import Path
 from urllib.parse import urljoin
 from urllib.request import urlopen
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from facechain.cli.main import run
@@ -74,6 +77,25 @@ def test_each_path_of_a_duplicate_file_has_its_own_row(link, capsys):
     for mood, path in (("calm", "a/0.png"), ("cross", "b/0.png"), ("glad", "b/1.png")):
         grid = get(f"{second}&label.mood={mood}").partition('id="images"')[2]
         assert re.findall(r'file-name" title="(.*?)"', grid) == [path]
+
+
+def test_rows_without_suffix_or_in_another_case_give_filters_and_labels(link, capsys):
+    table = b"image_id,mood\n0001,calm\nIMG_1.PNG,cross\n"
+    second = publish(capsys, "loose", {"0001.png": image(7), "img_1.png": image(8), "labels.csv": table})
+    for mood, path in (("calm", "0001.png"), ("cross", "img_1.png")):
+        grid = get(f"{second}&label.mood={mood}").partition('id="images"')[2]
+        assert re.findall(r'file-name" title="(.*?)"', grid) == [path]
+    output(capsys, "fetch", second, "--out", "FOLDER")
+    assert ImageDataset("FOLDER").labels == ({"mood": "calm"}, {"mood": "cross"})
+
+
+def test_page_says_that_a_parquet_table_is_not_read(link, capsys):
+    table = io.BytesIO()
+    pq.write_table(pa.table({"file_name": ["0.png"], "mood": ["calm"]}), table)
+    page = get(publish(capsys, "columns", {"0.png": image(7), "metadata.parquet": table.getvalue()}))
+    assert "cannot filter by <bdi>metadata.parquet</bdi>" in page
+    assert "It does not read <bdi>metadata.parquet</bdi>" in page
+    assert "Parquet" not in get(link)
 
 
 def test_table_in_a_code_page_gets_advice_in_place_of_the_sample(link, capsys):

@@ -160,6 +160,50 @@ def test_row_is_found_although_its_name_has_another_kind_of_space():
     assert not tables.rows_of("a 2.png")
 
 
+@pytest.mark.parametrize(
+    "table, cells, files, tied",
+    [
+        ("labels.csv", "0001", "0001.png 0001.txt", "0001.png"),
+        ("moods.csv", "IMG_1.JPG", "faces/img_1.jpg", "faces/img_1.jpg"),
+        ("labels.csv", "v1.2", "v1.2.png", "v1.2.png"),
+        ("labels.csv", "1.jpg", "1.png", "1.png"),
+        ("meta/labels.csv", "B/1", "a/1.png b/1.png", "b/1.png"),
+        ("b/labels.csv", "1", "a/images/1.png b/images/1.png", "b/images/1.png"),
+        ("labels.csv", "1", "a/1.png b/1.png", ""),
+        ("labels.csv", "1", "1.png 1.jpg", ""),
+        ("labels.csv", "a/1", "b/1.png", ""),
+        ("a/labels.csv", "1", "a/2.png b/1.png", ""),
+        ("labels.csv", "1", "a/1.png gone/1.png", ""),
+        ("gone/labels.csv", "1", "a/1.png gone/2.png", ""),
+        ("labels.csv", "1.jpg 1.png", "1.png", "1.png"),
+        ("labels.csv", "1.jpg 1.webp", "1.png", ""),
+        ("labels.csv", "1.wav", "1.png", ""),
+        ("audio/metadata.csv", "1", "1.png audio/1.wav", ""),
+        ("train/labels.csv", "1", "test/1.png test/labels.csv", ""),
+        ("originals.csv", "1.jpg", "1.png", ""),
+    ],
+)
+def test_row_without_the_exact_name_is_tied_only_to_the_one_image_that_it_can_mean(table, cells, files, tied):
+    visible = [name for name in files.split() if name.endswith((".png", ".jpg")) and "gone" not in name]
+    tables = LabelTables(visible, files.split())
+    tables.add_text(table, ("image_id,mood\n" + "".join(f"{cell},calm\n" for cell in cells.split())).encode())
+    assert [name for name in visible for _ in tables.rows_of(name)] == tied.split()
+
+
+@pytest.mark.parametrize("names", [("Dvořák", "b", "c"), ("DVOŘÁK.PNG", "B.PNG", "C.PNG")])
+def test_audit_compares_the_rows_that_produce_has_matched(image_node, names):
+    table = "image_id,mood\n" + "".join(f"{name},mood of {name}\n" for name in names)
+    (THEIRS / "labels.csv").write_bytes(table.encode())
+    assert run(list(PRODUCE)) == 0
+    submit("batch")
+    assert run(["audit", "theirs"]) == 0
+    (THEIRS / "labels.csv").write_bytes(table.replace("mood of", "not").encode())
+    assert run(["audit", "theirs"]) == 2
+    # The author's own files may be numbered too, but not as those of the batch are.
+    Path("batch/labels.csv").write_text("image_id,mood\n00000001,first\n00000002,second\n")
+    assert run(["audit", "batch"]) == 0
+
+
 def test_other_tables_beside_a_usable_one_do_not_stop_publishing():
     (THEIRS / "metadata.csv").write_bytes(TABLE.encode())
     (THEIRS / "labels.txt").write_text("cat\ndog\n")
