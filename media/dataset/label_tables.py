@@ -31,7 +31,7 @@ from facechain.system.files.text_tables import (
     typed_column,
 )
 
-from .inexact_names import InexactNames
+from .inexact_names import InexactNames, split_image_suffix
 from .table import FILE_NAME
 
 TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")
@@ -141,7 +141,7 @@ class LabelTables:
         self.undecodable: dict[str, UndecodableText] = {}
         """The tables that label these images and are in an unknown encoding. Tables of other files are not listed."""
         self._undecoded: dict[str, tuple[str, UndecodableText]] = {}
-        """The table in an unknown encoding that names each of these paths, with its error."""
+        """The table in an unknown encoding that names a path with this `_ascii_outline`, with its error."""
 
     def __bool__(self) -> bool:
         """Whether any row is tied to an image."""
@@ -157,7 +157,7 @@ class LabelTables:
         for image in self._images if outer._untied else ():
             self._rows[image] += outer._untied.pop(prefix + image, ())
         for image in self._images if outer._undecoded else ():
-            if (found := outer._undecoded.get(prefix + image)) is not None:
+            if (found := outer._undecoded.get(_ascii_outline(prefix + image))) is not None:
                 outer.undecodable.setdefault(*found)
 
     def rows_of(self, image: str) -> list[LabelRow]:
@@ -177,16 +177,28 @@ class LabelTables:
 
     def _note_undecodable(self, table: LabelTable, rows: Iterable[_Row], error: UndecodableText) -> None:
         """Tell from the legible part of a table whether it is about these images. None of its labels are used."""
-        outlines = {_ascii_outline(_base_name(image)) for image in self._images}
         for values, _ in rows:
             if values is None or (column := _file_column_of(values)) is None:
                 continue
             path = str(values[column])
-            is_garbled_image = "\ufffd" in path and _ascii_outline(_base_name(path)) in outlines
-            if table.is_loaded or is_garbled_image or self._find(table, path) or self._by_name(path):
+            if (self._is_batch and table.is_loaded) or self._may_name_image(table, path):
                 self.undecodable[table.name] = error
                 return
-            self._undecoded[self._place(table, path)] = (table.name, error)
+            if table.is_loaded:
+                self.leading_out += ((table.name, other) for other in self._other_files(table, values))
+            self._undecoded[_ascii_outline(self._place(table, path))] = (table.name, error)
+
+    def _may_name_image(self, table: LabelTable, path: str) -> bool:
+        """Return whether a path, whose characters beyond ASCII are garbled, may be that of an image."""
+        if self._find(table, path) or self._by_name(path) or self._by_inexact_name(table, path):
+            return True
+        # In Shift JIS and Big5, the second byte of a character may be a backslash.
+        spellings = () if path.isascii() else (path, path.replace("\ufffd\\", "\ufffd"))
+        return any(_name_outline(spelling) in self._outlines for spelling in spellings)
+
+    @cached_property
+    def _outlines(self) -> set[str]:
+        return set(map(_name_outline, self._images))
 
     def add(self, table: LabelTable, rows: Iterable[_Row]) -> None:
         """Add a table's rows. A malformed row does not hide the others. Raises UndecodableText."""
@@ -313,9 +325,14 @@ def _structures(value: object) -> Iterator[Mapping[str, object]]:
             waiting += item
 
 
-def _ascii_outline(name: str) -> str:
-    """Return what is left of a name in any code page: its ASCII beginning, and its suffix."""
-    return re.sub(r"[^\x00-\x7f](?:.*[^\x00-\x7f])?[^.]*", "?", name)
+def _ascii_outline(path: str) -> str:
+    """Return what is left of each name in a path in any code page: its ASCII beginning, and its suffix."""
+    return re.sub(r"[^\x00-\x7f](?:[^/]*[^\x00-\x7f])?[^./]*", "?", plain_cell(path))
+
+
+def _name_outline(path: str) -> str:
+    """Return the outline of a path's last name, in lower case and without an image's suffix."""
+    return split_image_suffix(_ascii_outline(_base_name(path)))[0]
 
 
 def _base_name(path: str) -> str:

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -100,6 +101,38 @@ def test_undecodable_label_table_is_inconclusive_and_an_unrelated_one_passes(cap
 
 
 @pytest.mark.usefixtures("_registered")
+def test_unrelated_metadata_table_passes_in_any_encoding():
+    (THEIRS / "audio").mkdir()
+    for name, column, encoding in product(
+        ("audio/metadata.csv", "metadata.csv"), ("file", "file_name"), ("utf-8", "cp1252")
+    ):
+        (THEIRS / name).write_bytes(f"{column},speaker\na.wav,Müller\nü.wav,Müller\n".encode(encoding))
+        assert run(["audit", "theirs"]) == 0, (name, column, encoding)
+        (THEIRS / name).unlink()
+
+
+@pytest.mark.parametrize("table", ["metadata.csv", "labels.csv"])
+@pytest.mark.parametrize(
+    "image, cell, encoding",
+    [
+        ("Müller.png", "Müller.png", "cp1252"),
+        ("Mu\N{COMBINING DIAERESIS}ller.png", "MÜLLER.PNG", "cp1252"),
+        ("Müller.png", "Müller", "cp1252"),
+        ("Jürgen/1.png", "Jürgen/1", "cp1252"),
+        ("0001.png", "0001", "cp1252"),
+        ("Иван.png", "Иван.png", "cp1251"),
+        ("表.png", "表.png", "cp932"),
+        ("表情.png", "表情.png", "cp932"),
+        ("一.png", "一.png", "gbk"),
+    ],
+)
+def test_undecodable_table_is_known_by_its_garbled_names(table, image, cell, encoding):
+    tables = LabelTables([image, "other/1.png"])
+    tables.add_text(table, f"file,mood\n{cell},".encode(encoding) + b"\xfc\n")
+    assert list(tables.undecodable) == [table]
+
+
+@pytest.mark.usefixtures("_registered")
 def test_undecodable_table_in_or_around_a_batch_folder_is_inconclusive():
     shutil.copytree("batch", "set/batch")
     table = Path("set/labels.csv")
@@ -107,6 +140,9 @@ def test_undecodable_table_in_or_around_a_batch_folder_is_inconclusive():
     assert run(["audit", "set"]) == 8
     table.unlink()
     assert run(["audit", "set"]) == 0
+    shutil.copytree("batch", "other/dávka")
+    Path("other/metadata.csv").write_bytes("file,age\ndávka/images/00000000.png,3\n".encode("cp1250"))
+    assert run(["audit", "other"]) == 8
     own = Path("set/batch/metadata.jsonl")
     own.write_bytes(own.read_bytes().replace(b"red", b"r\xe9d"))
     assert run(["audit", "set/batch"]) == 8
