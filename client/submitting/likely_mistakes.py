@@ -103,7 +103,7 @@ async def likely_mistakes(
         *await _name_mistakes(client, outbox, draft),
     ]
     needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
-    saved = await in_thread(_signed_batches, outbox, draft)
+    saved = await in_thread(_signed_batches, outbox, judged)
     of_stages += await _uploads_kept_files(client, folder, draft, saved)
     same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
     repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
@@ -149,13 +149,15 @@ def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> Bat
     return replace(folder, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
 
 
-def _signed_batches(outbox: Outbox, draft: Draft) -> list[tuple[OutboxBatch, Draft]]:
-    """Return the outbox's signed batches for the draft's network, oldest first, with their last choice of uploading."""
-    found = []
-    for batch in outbox.batches():
+def _signed_batches(outbox: Outbox, candidate: Candidate) -> list[tuple[OutboxBatch, Draft]]:
+    """Return the outbox's signed batches on the candidate's network, oldest first, with their last choice of uploading."""
+    found, folder = [], outbox.root / "groups"
+    for batch, earlier in candidate.earlier:
         with suppress(CheckFailedError, OSError):
-            if batch.is_signed and draft.network in {None, (earlier := batch.draft()).network}:
-                found.append((batch, replace(earlier, with_objects=not is_kept_back(batch))))
+            if batch.path.parent == folder and candidate.is_on_network_of(earlier) and batch.is_signed:
+                uploads = not is_kept_back(batch)
+                is_as_saved = uploads == earlier.with_objects
+                found.append((batch, earlier if is_as_saved else replace(earlier, with_objects=uploads)))
     return found
 
 

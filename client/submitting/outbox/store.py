@@ -595,6 +595,10 @@ class OutboxBatch:
     @property
     def is_signed(self) -> bool:
         """Whether a statement that registers any of the images exists, here or from an earlier submission."""
+        if (
+            self.path / "part-0000.statement"
+        ).exists():  # much faster, and every submission asks about each batch
+            return True
         return any(self.path.glob("part-*.statement")) or bool((self.receipt() or {}).get("batches"))
 
     def batch_id(self) -> str | None:
