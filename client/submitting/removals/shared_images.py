@@ -112,7 +112,7 @@ class LossGuard:
         files (`keep_attached`). Before an erasure, `on_warning` also learns what that means for the pixels.
 
         Raises:
-            RefusedError: other batches would lose images, and the author has not allowed that.
+            RefusedError: other batches would or might lose images, and the author has not allowed that.
         """
         is_image = _are_images(targets)
         try:
@@ -123,10 +123,8 @@ class LossGuard:
                     "try again later, or add --force to skip the check for batches that would lose images"
                 )
                 raise
-            warnings = [f"cannot tell whether other batches would lose images: {error.message}"]
-            has_losses = False
-        else:
-            has_losses = bool(warnings)
+            warnings = [f"the node cannot tell whether other batches would lose images: {error.message}"]
+        has_losses = bool(warnings)
         further = {} if keep_attached else await _attached_losses(client, action, targets)
         warnings += islice(further.values(), BATCHES_NAMED_MAX)
         if further and not (

@@ -366,11 +366,15 @@ def test_version_whose_parts_are_not_all_mined_is_not_withdrawn_in_part(
         assert "not all parts" in failure(capsys, *command, link, *AS_AUTHOR)[1]
 
 
-def test_image_is_erased_while_the_node_cannot_name_other_batches(publish, capsys, monkeypatch):
+@pytest.mark.parametrize("consent", ["--yes", "--force"])
+def test_erasure_needs_a_yes_while_the_node_cannot_name_other_batches(publish, capsys, monkeypatch, consent):
     def indexing(*_, **__):
         raise IndexIncomplete
 
     publish(faces(1, 10), "One")
     monkeypatch.setattr(chain_snapshot, "INDEX_WAIT_SECONDS", 0)
     monkeypatch.setattr(chain_snapshot.Catalogue, "members", indexing)
-    assert "cannot tell whether" in output(capsys, *ERASE, "faces-1-10/01.png", *AS_AUTHOR)["warnings"][0]
+    command = (*ERASE, "faces-1-10/01.png", *AS_AUTHOR)
+    assert run(command) == 5
+    assert "--yes" in capsys.readouterr().err
+    assert "cannot tell whether" in output(capsys, *command, consent)["warnings"][0]
