@@ -109,7 +109,7 @@ async def erase(
     deadline, key = clock() + timeout_seconds, author.key.public
     waiting = [*await in_thread(list, _waiting_in(outbox, target)), *queued]
     guard = replace(guard, on_warning=cache(guard.on_warning))
-    await _ask_before_withholding(client, waiting, guard)
+    await _ask_before_withholding(client, outbox, waiting, guard)
     withheld = await _withhold([item for item in waiting if item.author == key])
     try:
         status = await author.greet(client)
@@ -126,7 +126,7 @@ async def erase(
     unmined = [item for item in withheld if not await _is_mined(client, item)]
     parts = await target_parts(client, outbox, target, allows_part=guard.force)
     plans = await _plan(client, parts, target, None if is_admin else key, waiting)
-    plans = await _narrowed(client, plans, guard)
+    plans = await _narrowed(client, outbox, plans, guard)
     planned = {request for plan in plans for request in plan.requests}
     plans += [await _plan_sent(client, item, key) for item in unmined if item.request not in planned]
     owners = (item.author.hex() for item in waiting if item not in withheld)
@@ -146,7 +146,7 @@ async def erase(
     named = [(request.batch, request.record) for request in requests]
     mined = [(request.batch, request.record) for request in requests if request in planned]
     guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
-    warnings += await guard.check(client, "erase", mined)
+    warnings += await guard.check(client, outbox, "erase", mined)
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
     if requests:
         await warn_of_lost_links(client, outbox, key, guard.on_warning)
@@ -163,19 +163,21 @@ async def erase(
     )
 
 
-async def _ask_before_withholding(client: NodeApi, waiting: Sequence[WaitingImage], guard: LossGuard) -> None:
+async def _ask_before_withholding(
+    client: NodeApi, outbox: Outbox, waiting: Sequence[WaitingImage], guard: LossGuard
+) -> None:
     """Ask about an image that the outbox takes to be waiting, although it is in a block. Withholding it is final."""
     with suppress(UnreachableError):
         for item in waiting:
             if item.request is not None and await _is_mined(client, item):
-                await guard.check(client, "erase", [(item.request.batch, item.request.record)])
+                await guard.check(client, outbox, "erase", [(item.request.batch, item.request.record)])
                 return
 
 
-async def _narrowed(client: NodeApi, plans: list[_Plan], guard: LossGuard) -> list[_Plan]:
+async def _narrowed(client: NodeApi, outbox: Outbox, plans: list[_Plan], guard: LossGuard) -> list[_Plan]:
     """Leave out the images that other batches use, if the guard is to keep those."""
     targets = [(request.batch, request.record) for plan in plans for request in plan.requests]
-    if not targets or (left := await guard.narrow(client, "erase", targets)) == targets:
+    if not targets or (left := await guard.narrow(client, outbox, "erase", targets)) == targets:
         return plans
     requests = tuple(Erasure(batch=part, record=record) for part, record in left)
     warnings = tuple(text for plan in plans for text in plan.warnings)

@@ -104,7 +104,7 @@ async def plan_retractions(
     targets = targets or [(part, record) for part in parts]
     for part, at in targets:
         await draft_retraction(client, outbox, part, record=at, reason=reason)
-    targets = await guard.narrow(client, "withdraw", targets, keep_attached=keep_attached)
+    targets = await guard.narrow(client, outbox, "withdraw", targets, keep_attached=keep_attached)
     payloads = [Retract(target=part, record=at, reason=reason) for part, at in targets]
     still_valid = (
         _deciding_batches(left) if chosen else await valid_elsewhere(client, parts, record, guard.on_warning)
@@ -116,7 +116,7 @@ async def plan_retractions(
         )
     elif still_valid and not chosen:
         guard.on_warning(_describe_still_valid(still_valid))
-    await guard.check(client, "withdraw", targets, keep_attached=keep_attached)
+    await guard.check(client, outbox, "withdraw", targets, keep_attached=keep_attached)
     await warn_of_lost_links(client, outbox, key, guard.on_warning)
     disputed = _warn_of_disputed(chosen, guard)
     return RetractionPlan(
@@ -180,8 +180,8 @@ async def plan_image_retractions(
         guard.on_warning(f"some images were skipped because {reasons}")
     targets = [(item.batch, item.record) for item in chosen]
     await draft_retraction(client, outbox, targets[0][0], record=targets[0][1], reason=reason)
-    await guard.narrow(client, "withdraw", targets)
-    await guard.check(client, "withdraw", targets, keep_attached=keep_attached)
+    await guard.narrow(client, outbox, "withdraw", targets)
+    await guard.check(client, outbox, "withdraw", targets, keep_attached=keep_attached)
     await warn_of_lost_links(client, outbox, key, guard.on_warning)
     payloads = [Retract(target=part, record=record, reason=reason) for part, record in targets]
     valid, disputed = _deciding_batches(left), _warn_of_disputed(list(chosen), guard)

@@ -11,24 +11,31 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, Self
 
+from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
 from facechain.client.submitting.batch_parts import all_parts, registered_records
 from facechain.client.submitting.key_rotation_lookup import predecessors, successors
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.title import safe_title
 from facechain.media.files.image_finder import join_names
 
+from .waiting_batches import WaitingBatch, waiting_batches
+
 if TYPE_CHECKING:
+    from facechain.client.base.listing_responses import ImageStatus
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.consensus.image_records import Records
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.consensus.image_records import Record, Records
 
 BATCHES_NAMED_MAX: Final = 20
 PIXELS_BARRED: Final = (
@@ -78,7 +85,13 @@ class LossGuard:
         return replace(self, before_loss=lambda: None)
 
     async def narrow(
-        self, client: NodeApi, action: Action, targets: Sequence[Target], *, keep_attached: bool = False
+        self,
+        client: NodeApi,
+        outbox: Outbox,
+        action: Action,
+        targets: Sequence[Target],
+        *,
+        keep_attached: bool = False,
     ) -> list[Target]:
         """Return the targets as they are, or with `keep_shared` only the images that no other batch would lose.
 
@@ -91,9 +104,11 @@ class LossGuard:
         if _are_images(targets):
             raise UsageError("--keep-shared can only be used with a whole batch")
         losses, _ = await _losses(client, action, targets)
-        if not losses and (keep_attached or not await _attached_losses(client, action, targets)):
+        waiting = await _own_waiting(client, outbox, targets)
+        unsent = await _waiting_losses(client, action, targets, waiting, keep_attached=keep_attached)
+        if not (losses or unsent) and (keep_attached or not await _attached_losses(client, action, targets)):
             return list(targets)
-        shared, left = await _pixels_of(client, losses), list[Target]()
+        shared, left = (await _pixels_of(client, losses)).union(*unsent.values()), list[Target]()
         for part, record in targets:
             found = await _unshared(client, action, part, shared, keep_attached=keep_attached)
             left += ((part, at) for at in found if record in {None, at})
@@ -102,7 +117,13 @@ class LossGuard:
         return left
 
     async def check(
-        self, client: NodeApi, action: Action, targets: Sequence[Target], *, keep_attached: bool = False
+        self,
+        client: NodeApi,
+        outbox: Outbox,
+        action: Action,
+        targets: Sequence[Target],
+        *,
+        keep_attached: bool = False,
     ) -> list[str]:
         """Warn about the other batches that would lose images, through `on_warning`, and return the warnings.
 
@@ -116,7 +137,7 @@ class LossGuard:
         """
         is_image = _are_images(targets)
         try:
-            warnings = await _consequences(client, action, targets)
+            warnings = await _consequences(client, outbox, action, targets, keep_attached=keep_attached)
         except ClientError as error:  # for example, the node is still indexing its chain
             if not (is_image or self.force):
                 error.advice = (
@@ -153,19 +174,87 @@ def _are_images(targets: Sequence[Target]) -> bool:
     return all(record is not None for _, record in targets)
 
 
-async def _consequences(client: NodeApi, action: Action, targets: Sequence[Target]) -> list[str]:
-    """Name the author's other batches that register the targets' images, and would lose them."""
+async def _consequences(
+    client: NodeApi, outbox: Outbox, action: Action, targets: Sequence[Target], *, keep_attached: bool
+) -> list[str]:
+    """Name the author's other batches that would lose the targets' images. For a batch, that includes the outbox."""
     losses, is_pruned = await _losses(client, action, targets)
-    warnings = _sentences(losses)
-    if is_pruned and not _are_images(targets):
+    counts = Counter[str]()
+    for loss in losses:
+        counts[_name(loss.hash("id").hex(), loss.optional_text("title"))] += loss.number("images")
+    if _are_images(targets):
+        return _sentences(counts)
+    waiting = await _own_waiting(client, outbox, targets)
+    unsent = await _waiting_losses(client, action, targets, waiting, keep_attached=keep_attached)
+    counts.update({name: len(pixels) for name, pixels in unsent.items()})
+    warnings = _sentences(counts)
+    if is_pruned:
         with suppress(NotFoundError):
             versions = await versions_of(client, targets[0][0])
+            is_replaced = versions.flag("replaced") or any(
+                batch.draft.replaces == versions.hash("id") for batch in waiting
+            )
             # A withdrawal takes nothing from an earlier version, because the oldest registration decides.
-            if versions.flag("replaced") or (action == "erase" and versions.objects("earlier")):
+            if is_replaced or (action == "erase" and versions.objects("earlier")):
                 warnings.append(
                     "the node has pruned this batch, and cannot tell which images its other versions share"
                 )
     return warnings
+
+
+async def _own_waiting(client: NodeApi, outbox: Outbox, targets: Sequence[Target]) -> list[WaitingBatch]:
+    """Return the other batches of the targets' author that wait in the outbox."""
+    waiting = await waiting_batches(client, outbox, {part for part, _ in targets})
+    if not waiting or (author := await _author_of(client, targets[0][0])) is None:
+        return waiting
+    keys = await _keys_of(client, author)
+    return [batch for batch in waiting if batch.draft.author in keys]
+
+
+async def _waiting_losses(
+    client: NodeApi,
+    action: Action,
+    targets: Sequence[Target],
+    waiting: Sequence[WaitingBatch],
+    *,
+    keep_attached: bool,
+) -> dict[str, set[bytes]]:
+    """Return the pixel hashes of the images that each of the `waiting` batches would lose, by its name."""
+    if not waiting:
+        return {}
+    named: list[Record] = []
+    for part, record in targets:
+        with suppress(NotFoundError):  # the node has pruned it
+            records = await registered_records(client, part)
+            named += (item for at, item in enumerate(records) if record in {None, at})
+    losses = {}
+    for batch in waiting:
+        used = await in_thread(partial(batch.hashes, with_attached=not keep_attached))
+        shared = [item for item in named if item.pixel_hash in used or item.file_hash in used]
+        if shared and (pixels := await _taken_by(client, action, targets, shared)):
+            losses[f"{_name(batch.saved.path.name, batch.draft.title)}, which waits in the outbox,"] = pixels
+    return losses
+
+
+async def _taken_by(
+    client: NodeApi, action: Action, targets: Sequence[Target], records: Sequence[Record]
+) -> set[bytes]:
+    """Return the pixel hashes of those of the targets' `records` that the action would take from every batch."""
+    if action == "withdraw":
+        parts = {part for part, _ in targets}
+        images = await client.find([record.pixel_hash for record in records])
+        return {
+            item.hash for item in images if item.deciding_batch in parts and item.result != Result.WITHDRAWN
+        }
+    author = await _author_of(client, targets[0][0])
+    files = await client.find([record.file_hash for record in records])
+    pairs = zip(records, files, strict=True)
+    return {record.pixel_hash for record, file in pairs if _is_erasable(file, author)}
+
+
+def _is_erasable(file: ImageStatus, author: bytes | None) -> bool:
+    """Return whether erasing a file has any effect. Nodes ignore that if another key registered it first."""
+    return file.file_state is not FileState.ERASED and file.file_author in {None, author}
 
 
 async def _pixels_of(client: NodeApi, losses: Sequence[Fields]) -> set[bytes]:
@@ -193,10 +282,7 @@ async def _unshared(
     for at, (record, file) in enumerate(zip(records, files, strict=True)):
         if record.pixel_hash in shared or not own.isdisjoint(file.attached_by):
             continue
-        if action == "withdraw":
-            is_due = at not in removed.withdrawn
-        else:  # nodes ignore the erasure of a file that another key registered first
-            is_due = file.file_state is not FileState.ERASED and file.file_author in {None, author}
+        is_due = at not in removed.withdrawn if action == "withdraw" else _is_erasable(file, author)
         if is_due:
             found.append(at)
     return found
@@ -210,8 +296,12 @@ async def _of_same_author(client: NodeApi, part: bytes, batches: Collection[byte
     """Return those of `batches` that the author of `part` has signed, also with an earlier or later key."""
     if not batches or (author := await _author_of(client, part)) is None:
         return set(batches)
-    keys = {None, author, *await predecessors(client, author), *await successors(client, author)}
+    keys = {None, *await _keys_of(client, author)}
     return {batch for batch in batches if await _author_of(client, batch) in keys}
+
+
+async def _keys_of(client: NodeApi, author: bytes) -> set[bytes]:
+    return {author, *await predecessors(client, author), *await successors(client, author)}
 
 
 async def _losses(client: NodeApi, action: Action, targets: Sequence[Target]) -> tuple[list[Fields], bool]:
@@ -254,11 +344,12 @@ async def _attached_losses(client: NodeApi, action: Action, targets: Sequence[Ta
     }
 
 
-def _sentences(losses: Sequence[Fields]) -> list[str]:
-    counts = Counter[str]()
-    for loss in losses:
-        batch, title = loss.hash("id").hex(), safe_title(loss.optional_text("title") or "")
-        counts[batch if title is None else f'{batch} ("{title}")'] += loss.number("images")
+def _name(batch: str, title: str | None) -> str:
+    shown = safe_title(title or "")
+    return batch if shown is None else f'{batch} ("{shown}")'
+
+
+def _sentences(counts: Counter[str]) -> list[str]:
     sentences = [
         f"batch {name} would lose {counted(count, 'image')}"
         for name, count in counts.most_common(BATCHES_NAMED_MAX)

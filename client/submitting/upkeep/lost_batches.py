@@ -180,16 +180,17 @@ async def _lost_though_final(
 ) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
     """Return the final batches and the archived batches that the node has lost, each list newest first."""
     final = sorted(published(filter(is_final, outbox.batches()), network), key=lambda batch: -batch.height())
-    return await _until_held(client, final), await lost_from_archive(client, outbox, network)
+    return await until_held(client, final), await lost_from_archive(client, outbox, network)
 
 
 async def lost_from_archive(client: NodeApi, outbox: Outbox, network: bytes) -> list[OutboxBatch]:
     """Return the archived batches that the node has lost, newest first."""
     archived = await in_thread(OutboxArchive(outbox, network).newest_first)
-    return await _until_held(client, published(archived, network))
+    return await until_held(client, published(archived, network))
 
 
-async def _until_held(client: NodeApi, newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
+async def until_held(client: NodeApi, newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
+    """Return the `published` batches that come before the first one that the node has."""
     lost = []
     for batch in newest_first:
         if not await is_lost(client, batch):

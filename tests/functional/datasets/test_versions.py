@@ -59,6 +59,10 @@ def get(url):
         return answer.read()
 
 
+def available_images(capsys):
+    return [item["available_images"] for item in output(capsys, "list")["data_sets"]]
+
+
 def later(node, receipt):
     versions = json.loads(get(f"{node.url}/v1/batches/{receipt['batch']}/versions"))
     return [item["title"] for item in versions["later"]]
@@ -175,7 +179,7 @@ def test_replaced_version_is_not_removed_without_force(publish, image_node, caps
     assert (code, loss in said, "--force" in said) == (5, True, True)
     assert run([*command, first["link"], *AS_AUTHOR, "--force"]) == 0
     assert capsys.readouterr().err.count(loss) == 1
-    assert [item["available_images"] for item in output(capsys, "list")["data_sets"]] == [0, 0]
+    assert available_images(capsys) == [0, 0]
     assert b"dataset.zip" not in get(second["link"])
 
 
@@ -196,7 +200,7 @@ def test_refusal_of_a_shared_batch_shows_how_to_remove_only_its_own_images(publi
     assert code == 5
     assert run(shlex.split(re.search("`facechain (.*?)`", error)[1])) == 0
     capsys.readouterr()
-    assert [item["available_images"] for item in output(capsys, "list")["data_sets"]] == [3, 2]
+    assert available_images(capsys) == [3, 2]
 
 
 def test_python_client_erases_only_the_new_images_of_a_version(image_node):
@@ -234,7 +238,7 @@ def test_manual_erases_a_thiefs_images_and_spares_the_owners(publish, image_node
     assert codes == [5, 0, 0]
     capsys.readouterr()
     assert output(capsys, "audit", "faces-1-2/02.png")["result"] == "verified"
-    assert [item["available_images"] for item in output(capsys, "list")["data_sets"]] == [0, 2]
+    assert available_images(capsys) == [0, 2]
 
 
 @pytest.mark.parametrize("blocks", [0, 1])
@@ -295,6 +299,56 @@ def test_version_waits_in_the_outbox_while_the_node_is_down(publish, image_node,
     resumed = output(capsys, "submit", "--resume")["receipts"][-1]
     assert later(image_node, first) == ["Two"]
     assert publish(faces(1, 10), "Two", first)["link"] == resumed["link"]
+
+
+@pytest.mark.parametrize("command", [RETRACT, ERASE])
+@pytest.mark.parametrize("way, left", [("--keep-shared", [3, 2]), ("--force", [1, 0])])
+def test_version_in_the_outbox_guards_its_images(publish, capsys, silent, *, command, way, left):
+    link = publish(faces(1, 2, 10, 11), "One")["link"]
+    failure(capsys, *submit(faces(2, 3, 11), "--title", "Two", "--replaces", link, "--api", silent))
+    code, error = failure(capsys, *command, link, *AS_AUTHOR, "--yes")
+    assert code == 5
+    assert '("Two"), which waits in the outbox, would lose 2 images' in error
+    output(capsys, *command, link, *AS_AUTHOR, way)
+    run(["submit", "--resume", "--wait", "1"])
+    capsys.readouterr()
+    assert available_images(capsys) == left
+
+
+@pytest.mark.parametrize("command", [RETRACT, ERASE])
+def test_folder_in_the_outbox_guards_the_files_that_it_attaches(publish, capsys, silent, command):
+    link = publish(faces(1, 2), "One")["link"]
+    failure(capsys, *submit(faces(2, 3), "--publish-folder", "--attach", "02.png", "--api", silent))
+    assert "would lose 1 image" in failure(capsys, *command, link, *AS_AUTHOR)[1]
+    output(capsys, *command, link, *AS_AUTHOR, "--keep-shared")
+    assert available_images(capsys) == [1]
+
+
+@pytest.mark.parametrize("command", [RETRACT, ERASE])
+def test_waiting_batches_that_lose_nothing_hold_no_removal_up(publish, capsys, silent, data_dir, command):
+    Keystore(data_dir / "keys").add("other", PRODUCER, None)
+    link = publish(faces(1, 2), "One")["link"]
+    failure(capsys, *submit(faces(3), "--replaces", link, "--api", silent))
+    failure(capsys, "submit", "--batch", str(faces(2, 4)), "--key", "other", "--api", silent)
+    failure(capsys, *submit(faces(1, 5), "--api", silent))
+    (name,) = re.findall(r"batch (\w+), which waits", failure(capsys, *command, link, *AS_AUTHOR)[1])
+    assert run(["outbox", "drop", name]) == 0
+    assert run([*command, link, *AS_AUTHOR]) == 0
+
+
+def test_withdrawal_that_does_not_decide_takes_nothing_from_a_waiting_version(publish, capsys, silent):
+    second = publish(faces(1, 2), "Two", publish(faces(1), "One"))
+    failure(capsys, *submit(faces(1, 3), "--replaces", second["link"], "--api", silent))
+    assert run([*RETRACT, second["link"], *AS_AUTHOR]) == 0
+
+
+def test_pruned_batch_is_guarded_by_its_waiting_version(publish, image_node, capsys, silent, monkeypatch):
+    monkeypatch.setattr(chain_snapshot.BatchCache, "keep", lambda *_: None)  # a real node stops to prune
+    first = publish(faces(1, 2), "One")
+    failure(capsys, *submit(faces(2, 3), "--replaces", first["link"], "--api", silent))
+    image_node.seal(3)
+    prune.prune_store(image_node.node.chain.store, 1)
+    assert "has pruned this batch" in failure(capsys, *ERASE, first["batch"], *AS_AUTHOR)[1]
 
 
 def test_produced_folder_remembers_its_predecessor(publish, image_node, capsys, monkeypatch):

@@ -12,6 +12,7 @@ from facechain.cli.main import run
 from facechain.client import NodeClient, RefusedError
 from facechain.client.base.errors import UnreachableError
 from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.upkeep import lost_batches
 from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
@@ -236,6 +237,18 @@ def test_batch_that_a_successor_signed_is_not_signed_again_by_the_old_key(
     assert "specify the newest key" in joined(capsys.readouterr().err)
     (again,) = output(capsys, "submit", "--resume", "--key", "next")["receipts"]
     assert again["batch"] == sent["batch"]
+
+
+def test_lost_batch_guards_the_images_that_it_shares(publish, restore, capsys, tmp_path, data_dir):
+    first = publish(0)
+    output(capsys, *submit(images(tmp_path / "both", 2), "--wait", "1", "--yes"))
+    restore()
+    kept, lost = Outbox(data_dir / "outbox").batches()
+    lost.path.rename(tmp_path / "aside")
+    assert resumed(capsys) == [first["batch"]] == [kept.batch_id()]
+    (tmp_path / "aside").rename(lost.path).touch()  # as if the backup had had only the first batch
+    assert run(["erase", first["batch"], "--key", "sam"]) == 5
+    assert "would lose 1 image" in joined(capsys.readouterr().err)
 
 
 def test_refusal_names_the_way_to_give_a_lost_batch_up(publish, restore, data_dir):
