@@ -20,7 +20,7 @@ from facechain.client.auditing.image.evidence_json import (
     reproduction_json,
 )
 from facechain.client.auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
-from facechain.client.auditing.trust.cut_off import MAY_BE_WITHDRAWN, CutOff, find_cut_off
+from facechain.client.auditing.trust.cut_off import CutOff, find_cut_off
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, ExitCode, UnreachableError, UsageError
 from facechain.consensus.audit.model_terms import registered_terms
@@ -215,20 +215,11 @@ class MarkDetector:
 
 def _despite(item: Detected, cut_off: CutOff | None) -> Detected:
     """Return a result as far as it stands, given that its node may have missed blocks."""
-    from facechain.media.verdict.results import Finding
+    from facechain.node.detection_without_pass import detection_without_pass
 
-    found = item.found
-    if cut_off is None or found is None or found.lookup is None:
+    if cut_off is None or item.found is None:
         return item
-    judgement = cut_off.apply(found.lookup.judgement)
-    if judgement is found.lookup.judgement or found.finding is not Finding.MARKED:
-        return replace(item, cut_off=cut_off.text)
-    found = replace(
-        found,
-        finding=Finding.CANNOT_TELL,
-        headline=f"{found.headline} However, {MAY_BE_WITHDRAWN}.",
-        lookup=replace(found.lookup, judgement=judgement),
-    )
+    found = detection_without_pass(item.found) if cut_off.lacks_blocks else item.found
     return replace(item, found=found, exit_code=found.finding.exit_code, cut_off=cut_off.text)
 
 

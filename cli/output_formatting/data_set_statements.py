@@ -10,8 +10,8 @@ from facechain.client.auditing.data_set.results import BatchAudit, LooseAudit
 from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.client.auditing.image.regenerator import NOT_SAMPLED
-from facechain.client.auditing.trust.cut_off import REMEDY
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.lacking_blocks import REMEDY
 from facechain.consensus.base.display import counted, date_text
 from facechain.consensus.base.steps import Step
 from facechain.media.dataset.layout import FETCHED_FILES, HASHES_FILE, PRODUCED_FILES, PUBLISHED_LABELS_FILE

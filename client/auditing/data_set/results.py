@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.auditing.image.bulk_audit import ImageProblem
-from facechain.client.auditing.trust.cut_off import MAY_BE_WITHDRAWN
 from facechain.client.base.errors import ExitCode
 from facechain.client.base.node_url import without_credentials
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
 from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.lacking_blocks import MAY_BE_WITHDRAWN
 from facechain.consensus.audit.model_terms import batch_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.base.display import counted

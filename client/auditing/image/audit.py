@@ -12,9 +12,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.client.auditing.trust.cut_off import LACKS_BLOCKS, CutOff
+from facechain.client.auditing.trust.cut_off import CutOff
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.lacking_blocks import LACKS_BLOCKS
 from facechain.consensus.audit.revocation import reasons_of
 from facechain.consensus.base.short_repr import short_repr
 

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.client.base.responses import Fields
-from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.lacking_blocks import without_pass
 from facechain.consensus.audit.not_found_reliability import why_cut_off, why_lacking_blocks
-from facechain.consensus.audit.revocation import Cause, Reason, Severity
 from facechain.consensus.base.display import time_text
 
 if TYPE_CHECKING:
@@ -21,13 +20,6 @@ if TYPE_CHECKING:
 
 RETRY_DELAYS_SECONDS: Final = (0.25, 0.75, 1.0, 1.0)
 """The pauses after which a node that lacks blocks is asked again, since it may be about to get them."""
-MAY_BE_WITHDRAWN: Final = "the node lacks blocks, so it may not know of a withdrawal"
-REMEDY: Final = (
-    "ask a node that is up to date, or save a proof with --proof and check it with `facechain verify`"
-)
-LACKS_BLOCKS: Final = Reason(
-    cause=Cause.NODE_BEHIND, severity=Severity.CAUTION, text=MAY_BE_WITHDRAWN, remedy=REMEDY
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,17 +33,7 @@ class CutOff:
 
     def apply(self, judgement: Judgement) -> Judgement:
         """Turn a pass into *cannot tell* if the node lacks blocks. Every other result stands."""
-        if not self.lacks_blocks or judgement.result is not Result.VERIFIED:
-            return judgement
-        provenance = None if judgement.primary is None else judgement.primary.provenance
-        claim = "registered" if provenance is None else f"registered as {provenance.claimed_as}"
-        return replace(
-            judgement,
-            result=Result.CANNOT_TELL,
-            severity=Severity.CAUTION,
-            headline=f"{claim}, but {MAY_BE_WITHDRAWN}",
-            reasons=(LACKS_BLOCKS, *judgement.reasons),
-        )
+        return without_pass(judgement) if self.lacks_blocks else judgement
 
 
 async def find_cut_off(client: NodeApi | None, trust_store: TrustStore | None = None) -> CutOff | None:

@@ -11,7 +11,7 @@ from aiohttp import web
 
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Judgement
-from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.audit.not_found_reliability import Search, why_lacking_blocks
 from facechain.media.matching.comparison import Comparison
 from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, file_hash
 from facechain.media.pixels.query_transforms import QueryHash
@@ -25,7 +25,9 @@ from facechain.node.api.base.error_responses import bad_request
 from facechain.node.api.base.image_not_found_response import judge_missing, search_in, search_of
 from facechain.node.api.base.limits import CLAIMS_MAX
 from facechain.node.api.base.parameters import read_body
+from facechain.node.api.views.node_status import live_status
 from facechain.node.api.views.watermarks import watermark_view
+from facechain.node.detection_without_pass import detection_without_pass
 from facechain.node.proofs.local_audit import judge_places
 
 from .near_duplicates import compare_registered, search_near_duplicates
@@ -119,6 +121,8 @@ async def check_upload(
     """
     work = context.uploads.work
     async with context.uploads.turn(data):
+        # This comes before the search, so that the evidence is at least as new as the status.
+        lacks_blocks = why_lacking_blocks(live_status(context.node)) is not None
         try:
             detection, image = await detect_image(
                 data,
@@ -132,6 +136,8 @@ async def check_upload(
             upload = await work(partial(Upload.undecoded, data, image.diagnostics()))
         else:
             upload = await work(partial(Upload.of, image, preview))
+    if lacks_blocks:
+        detection = detection_without_pass(detection)
     return CheckedUpload(upload=upload, detection=detection)
 
 

@@ -24,6 +24,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.reinstatement import Target
 from facechain.media.dataset.link import BatchLink
 from facechain.system.data_dir import DataDir, default_data_dir
+from support.answers import page_of, request
 from support.chain import ADMIN, SUBMITTER
 from support.forks import GENESIS, NETWORK, Reader, Servers
 from support.pictures import describe, make_picture, picture_batch
@@ -63,6 +64,14 @@ def command(reader, capsys):
         return code, " ".join(" ".join(capsys.readouterr()).split())
 
     return command
+
+
+def node_finding(server, data):
+    """Return the result of `POST /v1/detect`, having checked that the signed result and the page agree."""
+    answer = json.loads(request(f"{server.url}/v1/detect", data))
+    assert answer["signed_result"]["detection"]["result"] == answer["result"]
+    assert re.findall('data-finding="([a-z-]+)"', page_of(server, data)) == [answer["result"]]
+    return answer["result"]
 
 
 def causes(audit):
@@ -244,6 +253,8 @@ def test_node_that_lacks_blocks_gives_no_pass(lab, command, monkeypatch, trouble
         assert code == 8, line
         assert "CANNOT TELL" in text, line
         assert "VERIFIED" not in text, line
+    assert node_finding(lab, OLD.data) == "cannot-tell"
+    assert node_finding(lab, Path(published.files[0]).read_bytes()) == "withdrawn"
     assert command(lab, f"audit {published.files[0]}")[0] == 7
     assert command(lab, "audit copy")[0] == 7
     assert published.fetch(Path("reader"), lab).is_complete
@@ -271,6 +282,7 @@ def test_node_that_mines_alone_needs_no_peers(lab, command, monkeypatch, status)
     lab.node.connected.clear()
     monkeypatch.setattr(lab.node, "status", partial(replace, lab.node.status(), **status))
     assert command(lab, "audit old.png")[0] == 0
+    assert node_finding(lab, OLD.data) == "marked"
     assert command(lab, "audit unknown.png")[0] == (1 if "sole_producer" in status else 8)
 
 
