@@ -29,7 +29,6 @@ from facechain.client.submitting.checks.withdrawn_models import (
     named_stages,
     withdrawn_twins,
 )
-from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
@@ -54,6 +53,7 @@ from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
 from .batch_splitting import Part, part_header
+from .lost_successors import check_not_signed_by_successor
 from .prepared_batch import BatchProgress, PreparedBatch, prepare_batch
 from .receipts import MISSING, StatementProgress
 from .reuse import reusable
@@ -258,8 +258,6 @@ class StatementSender:
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self.batch.was_complete
             return None
-        if kept is not None and kept.author not in self.batch.keys:
-            await self._check_not_signed_by_successor(kept)
         statement = kept if kept is not None and kept.author == self.batch.keys[0] else None
         for _ in range(SIGNINGS_MAX):
             # Check before each attempt, since an earlier statement with the same records may have taken the
@@ -273,6 +271,8 @@ class StatementSender:
                 self._is_proven_lost = self._is_proven_lost or await check_really_lost(
                     self._client, self.batch, item.slot, self.pause_in_time
                 )
+                if kept is not None:
+                    await check_not_signed_by_successor(self._client, self.batch, kept.author)
                 await self._check_links()
                 self.signing_key()  # it may ask for a passphrase, for which no other program should wait
             try:
@@ -296,14 +296,6 @@ class StatementSender:
             f"{item.label} could not get a sequence number, because another program keeps signing with the same key",
             advice="wait for that program to finish, or use another key",
         )
-
-    async def _check_not_signed_by_successor(self, kept: Statement) -> None:
-        """Refuse to replace a saved statement, on which a link may depend, with one by a key that has lost its role."""
-        if kept.author in (later := await successors(self._client, self.batch.keys[0])):
-            raise RefusedError(
-                f"the batch from {self.batch.draft.source} was signed after its key had been rotated",
-                advice=f"specify the newest key, {later[-1].hex()}, with --key",
-            )
 
     async def _reuse(self, item: StatementProgress, equivalents: Sequence[bytes]) -> bool:
         """Take the first of the equivalent statements that the node has, and return whether there is one."""

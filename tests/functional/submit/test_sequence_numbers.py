@@ -1,6 +1,8 @@
 """An honest key signs no sequence number twice, and its lost batches come back under their old numbers."""
 
 import asyncio
+import json
+import re
 import shlex
 from contextlib import ExitStack
 from dataclasses import replace
@@ -25,7 +27,6 @@ from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, SUBMITTER
 from support.commands import joined, output
 from support.pictures import make_picture
-from support.ports import free_ports
 from support.submitting import images, produced, serve, submit
 
 
@@ -219,24 +220,51 @@ def test_lost_batch_is_not_signed_again_ahead_of_an_older_one(publish, restore, 
     assert resumed(capsys) == ids
 
 
-def test_batch_that_a_successor_signed_is_not_signed_again_by_the_old_key(
-    image_node, restore, capsys, tmp_path, data_dir
-):
-    def rotate():
-        output(capsys, "key", "rotate", "next", "--key", "sam", "--wait", "1")
-
+@pytest.fixture
+def lost_with_rotation(*, image_node, restore, capsys, tmp_path, data_dir, silent):
+    """The receipt of a batch that `sam` drafted and `next` signed. The node has lost the batch and the rotation."""
     Keystore(data_dir / "keys").add("next", LedgerKey.from_seed(bytes([91]) * 32), None)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("FACECHAIN_API", f"http://127.0.0.1:{free_ports(1)[0]}")
-        assert run(submit(images(tmp_path / "waiting", 1))) == 4
-    rotate()
+    assert run([*submit(images(tmp_path / "waiting", 1)), "--api", silent]) == 4
+    output(capsys, "key", "rotate", "next", "--key", "sam", "--wait", "1")
     (sent,) = output(capsys, "submit", "--resume", "--key", "next", "--wait", "1")["receipts"]
     restore()
-    rotate()
-    assert run(["submit", "--resume"]) == 5
-    assert "specify the newest key" in joined(capsys.readouterr().err)
-    (again,) = output(capsys, "submit", "--resume", "--key", "next")["receipts"]
-    assert again["batch"] == sent["batch"]
+    return sent
+
+
+def advised_by_refusal(capsys, *options):
+    """Return the arguments of the commands with which resuming is refused."""
+    assert run(["submit", "--resume", *options]) == 5
+    error = joined(capsys.readouterr().err).rpartition("error: ")[2]
+    return [shlex.split(command) for command in re.findall("`facechain (.*?)`", error)]
+
+
+@pytest.mark.parametrize("rotated_to", [None, "next", "third"])
+def test_batch_that_a_successor_signed_is_not_signed_again_by_the_old_key(
+    lost_with_rotation, capsys, data_dir, rotated_to
+):
+    Keystore(data_dir / "keys").add("third", LedgerKey.from_seed(bytes([92]) * 32), None)
+    if rotated_to:
+        output(capsys, "key", "rotate", rotated_to, "--key", "sam", "--wait", "1")
+    advised_by_refusal(capsys)
+    *steps, resume, _ = advised_by_refusal(capsys)
+    for step in steps:
+        output(capsys, *step)
+    (again,) = output(capsys, *resume)["receipts"]
+    assert again["batch"] == lost_with_rotation["batch"]
+
+
+def test_link_of_a_lost_successor_can_be_given_up(lost_with_rotation, capsys, tmp_path):
+    assert output(capsys, *submit(images(tmp_path / "new", 1, start=1)))["complete"]
+    assert run(advised_by_refusal(capsys, "--key", "next")[-1]) == 0
+    assert output(capsys, *submit(tmp_path / "waiting"))["complete"]
+
+
+def test_old_key_signs_again_once_the_lost_rotation_is_dismissed(lost_with_rotation, capsys):
+    assert run(["submit", "--resume", "--json"]) == 5
+    (rotation,) = json.loads(capsys.readouterr().out)["lost_decisions"]
+    assert run(shlex.split(rotation["dismiss"])[1:]) == 0
+    assert run(["submit", "--resume"]) == 0
+    assert "the new link is" in joined(capsys.readouterr().err)
 
 
 def test_lost_batch_guards_the_images_that_it_shares(publish, restore, capsys, tmp_path, data_dir):
