@@ -23,11 +23,16 @@ from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.reinstatement import Target
 from facechain.media.dataset.link import BatchLink
+from facechain.media.watermark.embedding import embed
 from facechain.system.data_dir import DataDir, default_data_dir
 from support.answers import page_of, request
 from support.chain import ADMIN, SUBMITTER
+from support.credentials import created, maker
 from support.forks import GENESIS, NETWORK, Reader, Servers
+from support.marking import marker
+from support.photographs import file_of
 from support.pictures import describe, make_picture, picture_batch
+from support.portrait import make_portrait, picture_of
 from support.statements import reinstate, revoke, withdraw
 from support.submitting import images
 
@@ -258,6 +263,32 @@ def test_node_that_lacks_blocks_gives_no_pass(lab, command, monkeypatch, trouble
     assert command(lab, f"audit {published.files[0]}")[0] == 7
     assert command(lab, "audit copy")[0] == 7
     assert published.fetch(Path("reader"), lab).is_complete
+
+
+def signed_by_facechain():
+    with marker() as signing:
+        return signing.mark(UNKNOWN.data).data
+
+
+@pytest.mark.parametrize(
+    "make, code, finding",
+    [
+        (signed_by_facechain, 8, "cannot-tell"),
+        (lambda: file_of(picture_of(embed(make_portrait(384), bytes(range(8))))), 8, "cannot-tell"),
+        (lambda: created(maker("Another Maker"), "trainedAlgorithmicMedia", data=UNKNOWN.data), 0, "marked"),
+    ],
+    ids=["manifest", "watermark", "other maker"],
+)
+def test_own_mark_gets_no_pass_from_a_node_that_may_lack_the_registration(
+    lab, command, *, silent, make, code, finding
+):
+    Path("marked.png").write_bytes(data := make())
+    assert command(lab, "detect marked.png")[0] == 0
+    assert node_finding(lab, data) == "marked"
+    lab.node.connected.clear()
+    assert command(lab, "detect marked.png")[0] == code
+    assert node_finding(lab, data) == finding
+    assert run(["detect", "marked.png", "--api", silent]) == 0
 
 
 def test_batch_gets_no_pass_from_a_node_without_peers(lab, reader):
