@@ -215,7 +215,7 @@ class MarkDetector:
 
 def _despite(item: Detected, cut_off: CutOff | None) -> Detected:
     """Return a result as far as it stands, given that its node may have missed blocks."""
-    from facechain.node.detection_without_pass import detection_without_pass
+    from facechain.media.verdict.without_pass import detection_without_pass
 
     if cut_off is None or item.found is None:
         return item

@@ -20,6 +20,7 @@ from facechain.media.verdict.examine_image import AuditedImage
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, Watermark, look_up
 from facechain.media.verdict.results import Detection
 from facechain.media.verdict.signed_result import ANSWER_KEY
+from facechain.media.verdict.without_pass import detection_without_pass
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import bad_request
 from facechain.node.api.base.image_not_found_response import judge_missing, search_in, search_of
@@ -27,7 +28,6 @@ from facechain.node.api.base.limits import CLAIMS_MAX
 from facechain.node.api.base.parameters import read_body
 from facechain.node.api.views.node_status import live_status
 from facechain.node.api.views.watermarks import watermark_view
-from facechain.node.detection_without_pass import detection_without_pass
 from facechain.node.proofs.local_audit import judge_places
 
 from .near_duplicates import compare_registered, search_near_duplicates

@@ -6,11 +6,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.lacking_blocks import MAY_BE_WITHDRAWN, without_pass
-from facechain.media.verdict.results import Detection, Finding
+
+from .results import Detection, Finding
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.fact_types import FileFacts
-    from facechain.media.verdict.registry_search import Watermark
+
+    from .registry_search import Watermark
 
 
 def detection_without_pass(found: Detection) -> Detection:
