@@ -201,12 +201,14 @@ def recorded_terms(stages: Sequence[StageRecord]) -> str | None:
     return image_terms(terms_of(training_record(stages)), next(generation, {}))
 
 
-def write_stages(folder: Path, stages: Sequence[StageRecord], *, is_seed_guessable: bool = False) -> Path:
+def stages_document(stages: Sequence[StageRecord]) -> dict[str, object]:
+    """Return the content of a `stage.json` with these provenance records."""
+    return {"format": FORMAT, "stages": [record.to_json() for record in extend(stages)]}
+
+
+def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:
     """Save the provenance records `stages` as `stage.json` in `folder`, and return that file's path."""
-    seed = {"random_seed": False} if is_seed_guessable else {}
-    data = canonical_json(
-        {"format": FORMAT, **seed, "stages": [record.to_json() for record in extend(stages)]}
-    )
+    data = canonical_json(stages_document(stages))
     path = folder / STAGE_FILE
     write_atomically(path, lambda temporary: temporary.write_bytes(data))
     return path

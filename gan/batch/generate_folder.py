@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from facechain.gan.faces.generation import AnyGenerator, Renderer, WrittenImages, write_images
 from facechain.gan.faces.image_terms import ImageTerms
 from facechain.gan.faces.lineage import verdict_on
 from facechain.gan.faces.measurements import stages_to_register
-from facechain.gan.faces.output_folder import record_hashes, write_terms
-from facechain.gan.provenance_records import StageRecord, write_stages
+from facechain.gan.faces.output_folder import write_record, write_terms
+from facechain.gan.provenance_records import StageRecord
 from facechain.media.pixels.copies import CopyOptions
 
 from .provenance import generation_only
@@ -32,13 +33,19 @@ def generate_folder(
     Raises:
         ConfigError: `out` has other images, or a file of the user's that would be replaced.
     """
-    written = write_images(
-        renderer, out, count=len(indices), first=indices.start, on_image=on_image, copies=copies
-    )
     model_stages = stages_to_register(loaded, model_stages)
+    record = partial(write_record, out, verdict=verdict_on(loaded), is_seed_guessable=is_seed_guessable)
+    written = write_images(
+        renderer,
+        out,
+        count=len(indices),
+        first=indices.start,
+        on_image=on_image,
+        copies=copies,
+        write_first_record=partial(record, model_stages),
+    )
     stages = generation_only(model_stages, written=written, loaded=loaded, renderer=renderer, copies=copies)
     terms = ImageTerms.of(stages)
-    write_stages(out, stages, is_seed_guessable=is_seed_guessable)
-    record_hashes(out, has_table=renderer.portraits is not None, verdict=verdict_on(loaded))
+    record(stages, has_table=renderer.portraits is not None)
     write_terms(out, terms)
     return written, terms

@@ -24,7 +24,7 @@ from facechain.gan.data.datasets import HALF_RANGE, Pixels
 from facechain.gan.errors import ConfigError, check_range
 from facechain.gan.json_files import canonical_json
 from facechain.gan.model.latents import latent_batch
-from facechain.media.dataset.layout import MANIFEST_FILE
+from facechain.media.dataset.layout import MANIFEST_FILE, STAGE_FILE
 from facechain.media.dataset.people import portrait_columns
 from facechain.media.dataset.table import FILE_NAME, write_metadata
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
@@ -259,11 +259,6 @@ def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
     return canonical_json({"format": MANIFEST_FORMAT, "objects": entries})
 
 
-def _delete(paths: Sequence[Path]) -> None:
-    for path in paths:
-        path.unlink(missing_ok=True)
-
-
 def _encode_piece(
     piece: Sequence[tuple[int, Pixels]], *, copies: CopyOptions, encoding: PngEncoding, kept_in: Path | None
 ) -> list[tuple[int, bytes, ImageObject]]:
@@ -305,12 +300,16 @@ def write_images(
     first: int = 0,
     on_image: Callable[[], object] = lambda: None,
     copies: CopyOptions = UNCHANGED,
+    write_first_record: Callable[[], object] = lambda: None,
 ) -> WrittenImages:
     """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
 
     A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
     asked to show. `copies` gives the images a border or another size. Images that `out` has already are compared
     first, and kept. So a run can be repeated, and a stopped one continued.
+
+    `write_first_record` writes a `stage.json` that does not describe the images yet. It is called before the first
+    image, so that even a stopped run leaves none without its generator's verdict.
 
     Raises:
         ConfigError: `out` contains other PNG files, or a file of the user's that would be replaced. Nothing has been
@@ -325,14 +324,21 @@ def write_images(
     for index, _, item in _encoded(renderer, present, copies, kept_in=out):
         described[index] = item
         on_image()
-    if not present:  # they describe other images; beside kept ones they stay until the new ones are complete
-        _delete(leftovers)
+
+    def reset_records() -> None:
+        for path in set(leftovers) - {out / STAGE_FILE}:
+            path.unlink(missing_ok=True)
+        write_first_record()
+
+    # The records of kept images stay until the new images are complete.
+    if not described or out / STAGE_FILE not in leftovers:
+        reset_records()
     for index, data, item in _encoded(renderer, [i for i in indices if i not in described], copies):
         (out / image_name(index)).write_bytes(data)
         described[index] = item
         on_image()
     sync_files(f"{out}/{image_name(index)}" for index in indices)
-    _delete(leftovers)
+    reset_records()
     objects = [described[index] for index in indices]
     manifest = manifest_bytes(objects)
     write_atomically(out / MANIFEST_FILE, lambda path: path.write_bytes(manifest))

@@ -12,7 +12,7 @@ import json
 import logging
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -24,7 +24,7 @@ from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ConfigError
 from facechain.gan.json_files import canonical_json, read_document
 from facechain.gan.provenance_records import FORMAT as STAGES_FORMAT
-from facechain.gan.provenance_records import StageRecord
+from facechain.gan.provenance_records import StageRecord, stages_document
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
@@ -120,11 +120,20 @@ def write_terms(out: Path, terms: ImageTerms | None) -> None:
         write_file(out / TERMS_FILE, terms.text().encode())
 
 
-def record_hashes(out: Path, *, has_table: bool, verdict: GeneratorVerdict | None = None) -> None:
-    """Add to `stage.json` any verdict, and the hashes by which a later run knows that the user has changed nothing."""
-    content = parse_json((out / STAGE_FILE).read_bytes())
+def write_record(
+    out: Path,
+    stages: Sequence[StageRecord],
+    *,
+    verdict: GeneratorVerdict | None,
+    is_seed_guessable: bool,
+    has_table: bool = False,
+) -> None:
+    """Write `stage.json`, with the hashes by which a later run knows that the user has changed nothing."""
+    content: dict[str, Any] = stages_document(stages)
     if verdict is not None:
         content[VERDICT_FIELD] = verdict.to_json()
+    if is_seed_guessable:
+        content["random_seed"] = False
     hashes = {"stages": _hash_of_stages(content)}
     if has_table:
         hashes[METADATA_FILE] = _hash_of_file(out / METADATA_FILE)
@@ -173,7 +182,7 @@ def _is_terms_file(path: Path, stages: Mapping[str, Any]) -> bool:
 
 
 def _is_table(path: Path, stages: Mapping[str, Any]) -> bool:
-    if HASHES_FIELD in stages:
+    if HASHES_FIELD in stages and _generation(stages):  # the record of a stopped run has no hash of the table
         return bool(stages[HASHES_FIELD][METADATA_FILE] == _hash_of_file(path))
     with path.open("rb") as file:
         numbers = [_number_of_row(line) for line in file]

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -9,12 +10,18 @@ import pytest
 from facechain.cli.main import run
 from support.commands import joined
 from support.faces import made_faces, write_folder
+from support.folder_trees import read_tree
 
 pytestmark = pytest.mark.usefixtures("image_node")
 pytest.importorskip("torch")
 
 TRAIN = "train --data faces --out run --preset tiny --images 8 --holdout-share 0.5"
 PRODUCE = "produce --generator run --count 1 --micro-batch 2 --key sam"
+WAYS = (
+    "submit --batch {} --key sam --yes",
+    "mark {} --out marked",
+    "produce --images {} --model m --clusters 1 --out again --key sam --yes",
+)
 
 
 @pytest.fixture
@@ -128,3 +135,32 @@ def test_a_private_run_publishes_neither_measurements_nor_gaps_by_default(said):
     said(f"{PRODUCE} --out filtered --reference faces")
     assert "--disclose unfiltered" in said("submit --batch late --key sam --yes", 5)
     assert "--disclose unfiltered" in said(f"{PRODUCE} --out model --publish-model", 5)
+
+
+def stop_generate(line, monkeypatch):
+    """Interrupt `generate` once it has written two images."""
+
+    @contextmanager
+    def interrupting(*_):
+        def advance(_):
+            if len(list(Path().rglob("0000000?.png"))) == 2:
+                raise KeyboardInterrupt
+
+        yield advance
+
+    with monkeypatch.context() as patch, suppress(KeyboardInterrupt):
+        patch.setattr("facechain.cli.production.generate.progress_bar", interrupting)
+        run(line.split())
+
+
+def test_a_stopped_generate_is_refused_and_can_be_continued(said, monkeypatch):
+    said(TRAIN)
+    said("certificate new Example")
+    generate = "generate --generator run --count 3 --seed 1 --out"
+    stop_generate(f"{generate} made", monkeypatch)
+    assert not Path("made/manifest.json").exists()
+    for way in WAYS:
+        assert "--disclose unfiltered" in said(way.format("made"), 5)
+    said(f"{generate} made")
+    said(f"{generate} whole")
+    assert read_tree("made") == read_tree("whole")
