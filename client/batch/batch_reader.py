@@ -41,7 +41,7 @@ from .image_folder import SizeRun, read_images_of
 from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
-from .private_content import PrivateContent
+from .private_content import PrivateContent, verdict_on_files
 from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
 from .recognize_anonymized import model_runs, select_anonymized
 from .watermark_seeds_and_numbers import find_numbers, indices_of
@@ -298,7 +298,7 @@ def read_plain_images(
         junk_files=source.junk_files,
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
-        content=PrivateContent.of(private, crops),
+        content=replace(PrivateContent.of(private, crops), verdict=verdict_on_files(path, source, names)),
         large_files=_large_files(source, images),
         has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
@@ -447,7 +447,10 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         clustering=facts.reference("clustering", stages),
         filter=facts.reference("filter", stages),
         large_files=_large_files(source, images),
-        content=PrivateContent(crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else ()),
+        content=PrivateContent(
+            crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else (),
+            verdict=verdict_on_files(path, source, names),
+        ),
     )
 
 

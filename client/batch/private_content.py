@@ -10,10 +10,13 @@ from typing import Self
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
+from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.system.errors import FileRejected
+from facechain.system.files.file_sources import Source
 
+from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source
 
 REAL_FACES = "real faces"
@@ -30,6 +33,8 @@ class PrivateContent:
     """The folders whose records say that they have real faces from `facechain crop`."""
     attached_images: dict[bytes, str] = field(default_factory=dict)
     """The names of the images that are published without being registered, by pixel hash."""
+    verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
+    """What the records beside and above the registered images say about their generators."""
 
     @classmethod
     def of(cls, found: Iterable[tuple[str, Iterable[str]]], crop_folders: tuple[str, ...] = ()) -> Self:
@@ -46,7 +51,9 @@ class PrivateContent:
         found = ((name, [what]) for part in parts for what, names in part.files.items() for name in names)
         combined = cls.of(found, tuple(folder for part in parts for folder in part.crop_folders))
         return replace(
-            combined, attached_images=dict(item for part in parts for item in part.attached_images.items())
+            combined,
+            attached_images=dict(item for part in parts for item in part.attached_images.items()),
+            verdict=GeneratorVerdict.of_all(part.verdict for part in parts),
         )
 
     @property
@@ -68,6 +75,16 @@ def private_in(name: str, data: bytes) -> tuple[str, ...]:
     if has_sheet_keyword(data):
         found.append(SHEETS)
     return tuple(found)
+
+
+def verdict_on_files(path: Path, source: Source, names: Iterable[str]) -> GeneratorVerdict:
+    """Return the verdict on some images of `source`, which was opened at `path`."""
+    if isinstance(source, ListedImages):
+        return GeneratorVerdict.of_all(map(VerdictSearch().of_image, source.paths))
+    search = VerdictSearch(source)
+    # No link in a folder is followed, so one image stands for all that are beside it.
+    one_per_folder = {name.rpartition("/")[0]: name for name in names}.values()
+    return GeneratorVerdict.of_all(search.of_image(path, name) for name in one_per_folder)
 
 
 def in_attachment(name: str, data: bytes) -> PrivateContent:

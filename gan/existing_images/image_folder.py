@@ -33,7 +33,7 @@ from facechain.media.dataset.layout import (
     is_produced_folder,
 )
 from facechain.media.dataset.table import CLUSTER
-from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.pixels.open_image import to_rgb
 
 from .folder_guards import check_origin, check_stated_origin, is_crop, origin_in
@@ -87,7 +87,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     statistics, names, file_sizes, size = IngestStatistics(), [], [], None
     tables, above = LabelTables(statistics), _records_above(path)
     terms = [terms_in(file) for file in above.values()]
-    verdicts = [verdict_in(file) for file in above.values()]
+    verdicts, search = [], VerdictSearch()
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
     origins, crops, on_disk = [], [], []
@@ -97,6 +97,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
             names.append(file.path)
             on_disk.append(file.name)
             file_sizes.append(file.size_bytes)
+            verdicts.append(search.of_image(path, file.name))
             if is_crop(file):
                 crops.append(str(path / file.path))
         elif not tables.take(file):

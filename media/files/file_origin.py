@@ -155,6 +155,11 @@ def anonymization_record_above(path: Path) -> Path | None:
     return next(map(Path, origin_of_paths([path]).anonymized), None)
 
 
+def both_ends(path: Path) -> list[Path]:
+    """Return the absolute path with its links resolved, and also as it was given if that differs."""
+    return list(dict.fromkeys((Path(os.path.realpath(path)), Path(os.path.abspath(path)))))  # noqa: PTH100 - follows no link
+
+
 def _records_in(source: Source) -> dict[str, FileOrigin]:
     """Return by name what each record among the files of `source` says."""
 
@@ -178,11 +183,10 @@ class _RecordsAbove:
 
     def of_path(self, path: Path) -> FileOrigin:
         """Return what is known about `path`, closest folder first. A link is searched from both of its ends."""
-        places = (Path(os.path.realpath(path)), Path(os.path.abspath(path)))  # noqa: PTH100 - follows no link
         is_folder = os.path.isdir(path)  # noqa: PTH112 - it never raises
         return FileOrigin.of_all(
             self._of_folder(place if is_folder else place.parent, is_own=not is_folder)
-            for place in dict.fromkeys(places)
+            for place in both_ends(path)
         )
 
     def _search(self, start: Path, *, is_own: bool) -> FileOrigin:

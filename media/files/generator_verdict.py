@@ -8,6 +8,7 @@ Source: ``docs/formats.md``, section "batch.json".
 
 from __future__ import annotations
 
+import os
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -28,8 +29,10 @@ from facechain.consensus.audit.privacy_claims import (
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.built_in_generators import built_in_generator
 from facechain.system.errors import ExplainedError
-from facechain.system.files.file_names import BATCH_FILE, IMAGES, STAGE_FILE
+from facechain.system.files.file_names import BATCH_FILE, STAGE_FILE
 from facechain.system.files.file_sources import Source, read_path
+
+from .file_origin import both_ends
 
 FILE_FORMAT: Final = "format"
 """The key of a detail that only the records which are built from a generator's file have."""
@@ -71,12 +74,18 @@ class GeneratorVerdict:
     is_unreliable: bool = False
     """Whether a release filter could have missed copies. The filter's stage records that, whatever the generator."""
 
+    @property
+    def may_be_copies(self) -> bool:
+        """Whether the images were not reliably compared with the real faces that their generator learned."""
+        return bool(self.unfiltered_data) or self.is_unreliable
+
     def to_json(self) -> dict[str, Any]:
         return {name: value for name, value in asdict(self).items() if name != "is_unreliable"}
 
     @classmethod
-    def of_all(cls, verdicts: Sequence[GeneratorVerdict]) -> Self:
+    def of_all(cls, verdicts: Iterable[GeneratorVerdict]) -> Self:
         """Combine the verdicts on images from several folders."""
+        verdicts = list(dict.fromkeys(verdicts))
         return cls(
             unfiltered_data=tuple(dict.fromkeys(data for each in verdicts for data in each.unfiltered_data)),
             model_reveals_faces=any(each.model_reveals_faces for each in verdicts),
@@ -85,38 +94,19 @@ class GeneratorVerdict:
         )
 
     @classmethod
-    def of_record(cls, data: bytes) -> Self:
-        """Return the verdict in a `batch.json` or `stage.json`. Raise KeyError, TypeError or ValueError if it has no stages."""
+    def of_record(cls, data: bytes, *, needs_generation: bool = False) -> Self:
+        """Return the verdict in a `batch.json` or `stage.json`.
+
+        Raise KeyError, TypeError or ValueError if it has no stages. With `needs_generation`, also if it is not the
+        record of generated images, but for example that of a training run.
+        """
         if not isinstance(content := parse_json(data), dict):
             raise TypeError("the record is not a JSON object")
-        return cls.of(content.get(VERDICT_FIELD), list(map(DescribedStage.of, content["stages"])))
-
-    @classmethod
-    def of_folder(cls, folder: Path) -> Self:
-        """Return the verdict on the images in a folder, if `generate` or `produce` filled it."""
-        records = [folder / BATCH_FILE, folder / STAGE_FILE]
-        if (real := folder.resolve()).name == IMAGES:
-            records.append(real.with_name(BATCH_FILE))
-        for path in records:
-            with suppress(*_NOT_OUR_RECORD):
-                if path.is_file():
-                    return cls.of_record(read_path(str(path), _RECORD_BYTES_MAX))
-        return cls()
-
-    @classmethod
-    def of_images(cls, source: Source, names: Iterable[str]) -> Self:
-        """Return the verdict on some images of a folder or archive. The closest record above an image counts for it."""
-        present = set(source.names)
-
-        @cache
-        def closest(folder: str) -> GeneratorVerdict:
-            for name in (posixpath.join(folder, BATCH_FILE), posixpath.join(folder, STAGE_FILE)):
-                with suppress(*_NOT_OUR_RECORD):
-                    if name in present:
-                        return cls.of_record(source.read(name, max_bytes=_RECORD_BYTES_MAX))
-            return closest(folder.rpartition("/")[0]) if folder else cls()
-
-        return cls.of_all([closest(folder) for folder in dict.fromkeys(map(posixpath.dirname, names))])
+        stages = list(map(DescribedStage.of, content["stages"]))
+        has_generation = any(stage.get("stage_type") == "generation" for stage in content["stages"])
+        if needs_generation and not has_generation and VERDICT_FIELD not in content:
+            raise ValueError("the record is not that of generated images")
+        return cls.of(content.get(VERDICT_FIELD), stages)
 
     @classmethod
     def of(cls, saved: Mapping[str, Any] | None, stages: Sequence[StageLike]) -> Self:
@@ -152,6 +142,45 @@ class GeneratorVerdict:
         return cls(
             unfiltered_data=tuple(lacks), model_reveals_faces=bool(lacks) or has_gaps or not is_private
         )
+
+
+class VerdictSearch:
+    """Finds the verdicts on images, inside their folder or archive `source` and in the folders above them on disk.
+
+    The closest record counts. Each folder is searched once.
+    """
+
+    def __init__(self, source: Source | None = None) -> None:
+        self._source = source
+        self._names = frozenset(() if source is None else source.names)
+        self._inside, self._on_disk = cache(self._search_source), cache(self._search_disk)
+
+    def of_image(self, path: Path, name: str = "") -> GeneratorVerdict:
+        """Return the verdict on the image `name` in the folder or archive `path`, or on the file `path` itself."""
+        file = path / name
+        places = both_ends(file) if os.path.islink(file) else [file]  # noqa: PTH114 - it never raises
+        found = [self._on_disk(place.parent) for place in places]
+        return GeneratorVerdict.of_all([*found, self._inside(posixpath.dirname(name))])
+
+    def _search_source(self, folder: str) -> GeneratorVerdict:
+        for name in (posixpath.join(folder, BATCH_FILE), posixpath.join(folder, STAGE_FILE)):
+            with suppress(*_NOT_OUR_RECORD):
+                if self._source is not None and name in self._names:
+                    return GeneratorVerdict.of_record(self._source.read(name, max_bytes=_RECORD_BYTES_MAX))
+        return self._inside(folder.rpartition("/")[0]) if folder else GeneratorVerdict()
+
+    def _search_disk(self, folder: Path) -> GeneratorVerdict:
+        return GeneratorVerdict.of_all([_closest_on_disk(start) for start in both_ends(folder)])
+
+
+def _closest_on_disk(start: Path) -> GeneratorVerdict:
+    for folder in (start, *start.parents):
+        for path in (folder / BATCH_FILE, folder / STAGE_FILE):
+            with suppress(*_NOT_OUR_RECORD):
+                if path.is_file():
+                    data = read_path(str(path), _RECORD_BYTES_MAX)
+                    return GeneratorVerdict.of_record(data, needs_generation=folder != start)
+    return GeneratorVerdict()
 
 
 def has_unknown_start(training: Mapping[str, str]) -> bool:

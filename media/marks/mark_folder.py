@@ -8,7 +8,7 @@ in place.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
@@ -28,7 +28,7 @@ from facechain.media.files.file_origin import (
     origin_of_each,
     real_faces_reason,
 )
-from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
 from facechain.media.watermark.registration_code import (
@@ -114,12 +114,12 @@ def mark_files(
     with open_images(
         paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=on_left_out
     ) as images:
-        origins = origin_of_each(images)
+        origins, verdicts = origin_of_each(images), list(_verdicts_on(images))
         disclosed = read_disclosures(disclose)
         if Disclosure.CROPS not in disclosed:
             _refuse_crops(images, origins)
         if Disclosure.UNFILTERED not in disclosed:
-            _refuse_unfiltered(images)
+            _refuse_unfiltered(images, verdicts)
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
         for number, (image, origin) in enumerate(zip(images, origins, strict=True), 1):
@@ -147,16 +147,18 @@ def _refuse_crops(images: Sequence[FoundImage], origins: Sequence[FileOrigin]) -
         )
 
 
-def _refuse_unfiltered(images: Sequence[FoundImage]) -> None:
+def _verdicts_on(images: Sequence[FoundImage]) -> Iterator[GeneratorVerdict]:
+    for source, group in groupby(images, lambda image: image.source):
+        search = VerdictSearch(source)
+        yield from (search.of_image(image.given, image.inside) for image in group)
+
+
+def _refuse_unfiltered(images: Sequence[FoundImage], verdicts: Sequence[GeneratorVerdict]) -> None:
     """Refuse what the gate would refuse to publish, because the copies do not have their source's records."""
-    for (given, source), group in groupby(images, lambda image: (image.given, image.source)):
-        names = [image.inside for image in group]
-        verdicts = [GeneratorVerdict.of_folder(place) for place in {(given / name).parent for name in names}]
-        if source is not None:
-            verdicts.append(GeneratorVerdict.of_images(source, names))
-        if any(verdict.unfiltered_data or verdict.is_unreliable for verdict in verdicts):
+    for image, verdict in zip(images, verdicts, strict=True):
+        if verdict.may_be_copies:
             raise UnfilteredRefusedError(
-                f"nothing was marked, because the faces of {given} were not reliably compared with the real faces that "
+                f"nothing was marked, because the faces of {image.given} were not reliably compared with the real faces that "
                 "their generator learned, so they may be copies",
                 advice="make them with `facechain produce`, which filters them, or pass disclose=['unfiltered']",
             )

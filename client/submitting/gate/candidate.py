@@ -13,7 +13,6 @@ from facechain.client.base.errors import CheckFailedError, ClientError, Unreacha
 from facechain.client.base.failures import Failure, failure_of
 from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.client.batch.batch_reader import read_produced_file
-from facechain.client.batch.open_folder_or_archive import open_source
 from facechain.client.batch.private_content import PrivateContent, search_files
 from facechain.client.submitting.checks.erased_pixels import (
     ErasedFile,
@@ -60,10 +59,6 @@ class Candidate:
     """Whether the pixels were made just now, so that no earlier batch can have them."""
     reads_archive: bool = True
     """Without it, confirmed batches that have left the outbox are known only through the node."""
-    names: Sequence[str] = ()
-    """The paths of the images inside the draft's folder or archive."""
-    places: Sequence[Path] = ()
-    """The folders that the images are in."""
     _waiting: Mapping[bytes, ErasedFile] = field(default_factory=dict, init=False)
     """The files whose erasure was still in no block just before `statuses` asked the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
@@ -83,11 +78,6 @@ class Candidate:
             content=folder.content,
             describe=lambda at: folder.describe(folder.names[at]),
             has_new_images=request.has_new_images,
-            names=folder.names,
-            places=[
-                Path(folder.describe(name)).parent
-                for name in {name.rpartition("/")[0]: name for name in folder.names}.values()
-            ],
         )
 
     @classmethod
@@ -125,14 +115,7 @@ class Candidate:
     @cached_property
     def verdict(self) -> GeneratorVerdict:
         """What the batch's own records, and those of the folders that its images are in, say about their generators."""
-        found = [self._own_verdict(), *map(GeneratorVerdict.of_folder, self.places)]
-        if self.names and (folder := self.draft.folder):
-            with (
-                suppress(ExplainedError, ClientError, OSError),
-                open_source(folder, keep_broken=True) as source,
-            ):
-                found.append(GeneratorVerdict.of_images(source, self.names))
-        return GeneratorVerdict.of_all(found)
+        return GeneratorVerdict.of_all([self._own_verdict(), self.content.verdict])
 
     def _own_verdict(self) -> GeneratorVerdict:
         draft, saved = self.draft, None

@@ -2,15 +2,17 @@
 
 import json
 import shutil
-from contextlib import contextmanager, suppress
+from contextlib import chdir, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import DisclosureRefusedError, NodeClient
+from support.chain import SUBMITTER
 from support.commands import joined
 from support.faces import made_faces, write_folder
-from support.folder_trees import read_tree
+from support.folder_trees import image, read_tree, write_tree
 
 pytestmark = pytest.mark.usefixtures("image_node")
 pytest.importorskip("torch")
@@ -164,3 +166,25 @@ def test_a_stopped_generate_is_refused_and_can_be_continued(said, monkeypatch):
     said(f"{generate} made")
     said(f"{generate} whole")
     assert read_tree("made") == read_tree("whole")
+
+
+def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
+    said(TRAIN)
+    said("certificate new Example")
+    said("generate --generator run --count 1 --out made")
+    shutil.copy("made/00000000.png", write_tree("made/keep/best", {"notes.txt": b""}))
+    Path("links").mkdir()
+    Path("links/a.png").symlink_to(Path("made/00000000.png").resolve())
+    honest = write_tree("run/honest", {"1.png": image(1)}) / "1.png"
+    for way in WAYS:
+        assert "--disclose unfiltered" in said(way.format("made/keep"), 5)
+    for way in WAYS[1:]:  # `submit` follows no link in a folder
+        assert "--disclose unfiltered" in said(way.format("links"), 5)
+    with NodeClient() as node:
+        for file in ("links/a.png", "made/00000000.png"):
+            with pytest.raises(DisclosureRefusedError, match="may be copies"):
+                node.submit([Path(file), honest], key=SUBMITTER)
+        with chdir("made"):
+            node.submit([image(2)], key=SUBMITTER)
+    for way in WAYS:
+        said(way.format("run/honest"))
