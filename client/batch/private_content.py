@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import io
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Self
+from typing import IO, Self
 
 from facechain.consensus.base.hashing import sha256
+from facechain.media.built_in_generators import built_in_generator
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
+from facechain.media.files.generator_file import trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
+from facechain.media.formats.identification import format_of
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.system.errors import FileRejected
@@ -35,6 +39,10 @@ class PrivateContent:
     """The names of the images that are published without being registered, by pixel hash."""
     verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
     """What the records beside and above the registered images say about their generators."""
+    unfiltered_attachments: tuple[str, ...] = ()
+    """The names of the attached files that may be copies of training faces, or generators that can make such copies."""
+    private_generators: frozenset[bytes] = frozenset()
+    """The hashes of the attached generators that were trained with differential privacy."""
 
     @classmethod
     def of(cls, found: Iterable[tuple[str, Iterable[str]]], crop_folders: tuple[str, ...] = ()) -> Self:
@@ -54,6 +62,8 @@ class PrivateContent:
             combined,
             attached_images=dict(item for part in parts for item in part.attached_images.items()),
             verdict=GeneratorVerdict.of_all(part.verdict for part in parts),
+            unfiltered_attachments=tuple(name for part in parts for name in part.unfiltered_attachments),
+            private_generators=frozenset(digest for part in parts for digest in part.private_generators),
         )
 
     @property
@@ -87,9 +97,20 @@ def verdict_on_files(path: Path, source: Source, names: Iterable[str]) -> Genera
     return GeneratorVerdict.of_all(search.of_image(path, name) for name in one_per_folder)
 
 
-def in_attachment(name: str, data: bytes) -> PrivateContent:
-    """Examine a file that is published without being registered."""
+def in_attached_generator(name: str, digest: bytes, file: IO[bytes]) -> PrivateContent:
+    """Examine an attachment that may be the file of a generator."""
+    if built_in_generator(digest) or (generator := trained_generator(file)) is None:
+        return PrivateContent()
+    if generator.is_private:
+        return PrivateContent(private_generators=frozenset({digest}))
+    return PrivateContent(unfiltered_attachments=(name,))
+
+
+def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateContent:
+    """Examine a file that is published without being registered. `verdict` is that on the images of its folder."""
     content = PrivateContent.of([(name, private_in(name, data))])
+    if verdict.may_be_copies and format_of(data) is not None:
+        content = replace(content, unfiltered_attachments=(name,))
     with suppress(ImageRejected):  # what cannot be decoded was never registered
         return replace(content, attached_images={pixel_hash(decode_image(data)): name})
     return content
@@ -100,11 +121,13 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
     found = []
     with suppress(FileRejected, OSError), open_source(path, keep_broken=True) as source:
         found.append(PrivateContent(crop_folders=origin_of_source(source, [path]).real_faces))
+        search = VerdictSearch(source)
         for name in source.names:
             with suppress(FileRejected):
                 data, shown = source.read(name), source.describe(name)
                 if (digest := sha256(data)) in images:
                     found.append(PrivateContent.of([(shown, private_in(name, data))]))
                 elif digest in attached:
-                    found.append(in_attachment(shown, data))
+                    found.append(in_attachment(shown, data, search.of_image(path, name)))
+                    found.append(in_attached_generator(shown, digest, io.BytesIO(data)))
     return PrivateContent.of_all(found)

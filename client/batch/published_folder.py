@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -17,6 +17,8 @@ from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, FileLis
 from facechain.media.dataset.layout import STAGE_FILE, find_batches
 from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, revealed_digests
 from facechain.media.dataset.shards import ShardForm
+from facechain.media.files.generator_file import GENERATOR_BYTES_MIN
+from facechain.media.files.generator_verdict import VerdictSearch
 from facechain.media.files.image_finder import is_folder_or_archive, is_image, join_names
 from facechain.media.files.listed_paths import (
     clashing,
@@ -34,7 +36,7 @@ from facechain.system.files.file_sources import FolderSource, Source, ZipSource,
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
 from .inherited_attachments import still_attached
-from .private_content import PrivateContent, in_attachment
+from .private_content import PrivateContent, in_attached_generator, in_attachment
 from .secret_checks import check_no_sheet, possible_sheets, refuse_files
 from .sharded_folder import ShardedFolder, find_shards, open_shards
 
@@ -98,6 +100,7 @@ def read_published_folder(
         )
         digests.update(zip(batch.names, batch.records.file_hashes(), strict=True))
         names = [name for name in names if name in digests]
+        content = PrivateContent.of_all([batch.content, *_private_content(path, tree, attached, digests)])
         listed = encode_list(_listed_files(tree, sharded, digests, beside))
         check_size(len(listed), LIST_BYTES_MAX, f"the file list of {path}", BatchRejected)
         return replace(
@@ -105,7 +108,7 @@ def read_published_folder(
             file_list=listed,
             unregistered_in_shards=tuple(sorted(chosen.intersection(packed))),
             left_out=(*batch.left_out, *own, *withheld),
-            content=PrivateContent.of_all([batch.content, *_private_content(tree, attached)]),
+            content=content,
             warnings=(*batch.warnings, *_warnings(path, names, withheld), *_shard_warnings(sharded)),
         )
 
@@ -288,21 +291,28 @@ def _hash_attachments(
     return digests
 
 
-def _private_content(source: FolderSource | ZipSource, attached: Sequence[str]) -> Iterator[PrivateContent]:
-    """Examine the metadata of the attached images and `.xmp` files."""
+def _private_content(
+    path: Path, source: FolderSource | ZipSource, attached: Sequence[str], digests: Mapping[str, bytes]
+) -> Iterator[PrivateContent]:
+    """Examine the attached images, `.xmp` files and generators."""
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar
     from facechain.media.marks.origin_label import read_origin_label
 
-    names = (name for name in attached if is_sidecar(name) or is_image(source, name))
-    for name in names:
-        if _size_of(source, name) <= MAX_FILE_BYTES:
+    search = VerdictSearch(source)
+    for name in attached:
+        size_bytes = _size_of(source, name)
+        if not (is_sidecar(name) or is_image(source, name)):
+            if size_bytes >= GENERATOR_BYTES_MIN:
+                with source.open(name) as file:
+                    yield in_attached_generator(source.describe(name), digests[name], file)
+        elif size_bytes <= MAX_FILE_BYTES:
             shown, data = source.describe(name), source.read(name)
             if (label := read_origin_label(data)) is not None and label.is_anonymized:
                 raise BatchRejected(
                     f"{shown} is an anonymised photograph, which cannot be published",
                     advice="move it out of the folder",
                 )
-            yield in_attachment(shown, data)
+            yield in_attachment(shown, data, search.of_image(path, name))
 
 
 def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iterator[str]:

@@ -15,19 +15,31 @@ from facechain.consensus.audit.privacy_claims import (
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.files.generator_verdict import UNKNOWN_DATA
+from facechain.media.files.image_finder import join_names
 
 from .refusal import Refusal
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
     from facechain.client.submitting.outbox.store import Draft
     from facechain.media.files.generator_verdict import GeneratorVerdict
 
     from .candidate import Candidate
 
 
-def unfiltered_refusal(source: object, verdict: GeneratorVerdict, *, publishes_model: bool) -> Refusal | None:
-    """Return the refusal of the public images `source`, or None if the verdict on them allows it."""
-    found = []
+def unfiltered_refusal(
+    source: object,
+    verdict: GeneratorVerdict,
+    *,
+    publishes_model: bool,
+    others: Iterable[tuple[str, str]] = (),
+) -> Refusal | None:
+    """Return the refusal of the public images `source`, or None if the verdict on them allows it.
+
+    `others` are further reasons to refuse, each with its safer step.
+    """
+    found = list(others)
     if verdict.unfiltered_data:
         record_start = (
             ". If the run was started from another of your runs, first record that with `facechain train --resume "
@@ -76,7 +88,20 @@ async def check_unfiltered(batch: Candidate) -> Refusal | None:
     publishes_model = draft.published_model is not None
     if publishes_model and await in_thread(_has_left_gaps, batch):
         verdict = replace(verdict, model_reveals_faces=True)
-    return unfiltered_refusal(draft.source, verdict, publishes_model=publishes_model)
+    others = await in_thread(lambda: list(_other_reasons(batch)))
+    return unfiltered_refusal(draft.source, verdict, publishes_model=publishes_model, others=others)
+
+
+def _other_reasons(batch: Candidate) -> Iterator[tuple[str, str]]:
+    """Yield what the verdict on the registered images does not cover, with a safer step for each."""
+    if batch.publishes_files and (names := batch.content.unfiltered_attachments):
+        yield (
+            (
+                "these attachments may be copies of the real faces that a generator learned without privacy, or can "
+                f"generate such copies: {join_names(names)}"
+            ),
+            "move those files out of the folder",
+        )
 
 
 def _has_left_gaps(batch: Candidate) -> bool:

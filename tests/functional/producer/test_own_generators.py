@@ -9,6 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import DisclosureRefusedError, NodeClient
+from facechain.media.built_in_generators import GENERATORS
 from support.chain import SUBMITTER
 from support.commands import joined
 from support.faces import made_faces, write_folder
@@ -188,3 +189,23 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
             node.submit([image(2)], key=SUBMITTER)
     for way in WAYS:
         said(way.format("run/honest"))
+
+
+@pytest.mark.parametrize("attached", ["faces", "generator"])
+def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
+    said(TRAIN)
+    write_tree("set", {"faces/1.png": image(1), "masks/1.png": image(2)})
+    said("generate --count 1 --out set/built-in")
+    for generator in GENERATORS:
+        shutil.copy(generator.file, "set")
+    submit = "submit --batch set --publish-folder --register faces --key sam --yes"
+    said(submit)
+    write_tree("set", {"faces/2.png": image(3)})
+    if attached == "faces":
+        said("generate --generator run --count 1 --out set/raw")
+    else:
+        shutil.copy("run/generator.safetensors", "set/raw.bin")
+    assert "set/raw" in said(submit, 5)
+    said(f"{submit} --no-objects")
+    assert "--disclose unfiltered" in said("submit --batch set --upload-only --key sam --yes", 5)
+    said(f"{submit} --disclose unfiltered")
