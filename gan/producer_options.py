@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.media.disclosure import Disclosure
+from facechain.media.errors import CropsRefusedError
 
 from .errors import ConfigError
 from .generator_choice import GeneratorChoice, batch_seed
@@ -193,10 +194,14 @@ def producer_setup(
 
     `begun_with` is the SHA-256 of the generator of a stopped run. `rename` takes the names of local files out of
     the model's records.
+
+    Raises:
+        CropsRefusedError: the images came from `facechain crop`, and that was not disclosed.
     """
     from facechain.gan.batch.imagestore import ImageStore
     from facechain.gan.producer_setup import ProducerSetup
     from facechain.media.dataset.seed_store import SeedStore
+    from facechain.media.files.file_origin import real_faces_reason
 
     store = ImageStore(store_url or str(data_dir.root / STORE_FOLDER))
     source = origin.open(
@@ -205,6 +210,11 @@ def producer_setup(
         is_published=batch.publish_model,
         discloses_measurements=Disclosure.MEASUREMENTS in batch.disclose,
     )
+    if source.real_faces and Disclosure.CROPS not in batch.disclose:
+        raise CropsRefusedError(
+            real_faces_reason(source.real_faces),
+            advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
+        )
     source = replace(source, stages=rename(source.stages, is_model_chosen=source.model is not None))
     return ProducerSetup(
         source=source,

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.media.disclosure import read_disclosures
 from facechain.media.marks.generator_model import Model
 from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir, default_data_dir
 
@@ -42,6 +43,7 @@ def produce(
     private: bool = False,
     publish_labels: bool = False,
     publish_model: bool = False,
+    disclose: Iterable[str] = (),
     device: str = "auto",
     data_dir: str | os.PathLike[str] | None = None,
     on_progress: Callable[[str, int, int | None], object] = lambda _step, _done, _total: None,
@@ -74,6 +76,7 @@ def produce(
             which then refuses to use it for a public batch.
         publish_labels: let your node serve the labels from `images` and `expression`.
         publish_model: let your node serve your generator's file.
+        disclose: values of `--disclose`, such as `["crops"]`. `NodeClient.submit` needs them again.
         device: `auto`, `cpu` or `cuda`.
         data_dir: the data directory. Default: `FACECHAIN_DATA_DIR`, or else that of the commands.
         on_progress: called with the step's name, the number of items done, and the total if it is known. It may be
@@ -81,6 +84,7 @@ def produce(
 
     Raises:
         ConfigError: an argument is unknown or out of range, or the batch would reveal a private seed.
+        CropsRefusedError: `images` came from `facechain crop`, and that was not disclosed. Nothing was written.
     """
     flags = (expression, private, publish_labels, publish_model)
     if not all(isinstance(flag, bool) for flag in flags):
@@ -94,6 +98,10 @@ def produce(
         raise ConfigError(
             f"the seed is {len(seed)} bytes long", advice=f"pass {SEED_BYTES} bytes, or any string"
         )
+    try:
+        disclosed = read_disclosures(disclose)
+    except ValueError as error:
+        raise ConfigError(str(error)) from error
     folder = _path(out)
     choice = GeneratorChoice(
         generator=None if generator is None else os.fspath(generator),
@@ -116,6 +124,7 @@ def produce(
             publish_labels=publish_labels,
             publish_model=publish_model,
             title=title,
+            disclose=disclosed,
         ),
         SourceOptions(
             choice=choice,

@@ -26,7 +26,9 @@ from facechain.cli.common.unused_names import unused_name
 from facechain.cli.common.watermark_options import WatermarkCommand
 from facechain.cli.errors import UsageError, advice_of, changed_command
 from facechain.client.base.asyncio_bridge import run_offline
-from facechain.client.submitting.gate.refusal import DisclosureRefusedError, NotConfirmedError
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError, NotConfirmedError, Refusal
+from facechain.media.disclosure import Disclosure
+from facechain.media.errors import CropsRefusedError
 from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .next_steps import say_after_batch
@@ -184,7 +186,6 @@ def _pass_gate_early(
     check = partial(
         check_planned,
         outbox=target.outbox,
-        crops=producer.source.real_faces,
         seed_commitment=seed_commitment(options.seed)
         if has_secret_seed and not producer.settings.draws_seeds
         else None,
@@ -228,7 +229,12 @@ def _open_producer(
 ) -> "Iterator[BatchProducer]":
     """Open the producer, and show progress while its release filter is built."""
     options = replace(options, store_url=schedule.store_url(options.store_url))
-    setup = options.setup(data_dir, key, api=api, begun_with=schedule.stopped_generator(out))
+    with advising_commands():
+        try:
+            setup = options.setup(data_dir, key, api=api, begun_with=schedule.stopped_generator(out))
+        except CropsRefusedError as error:
+            refusal = Refusal(reason=error.message, safer_step="leave out the images of real people")
+            raise DisclosureRefusedError.of([refusal], [Disclosure.CROPS], options.batch.disclose) from error
     description = setup.describe(out)
     if options.batch.no_objects:
         schedule.check_without_upload(description, is_encrypted=options.batch.encrypt)

@@ -28,11 +28,6 @@ from .training_faces import check_measurements, check_unfiltered
 from .withheld_pixels import check_withheld
 
 
-def crops_refusal(names: Sequence[str]) -> Refusal:
-    """Return the refusal of these files or folders from `facechain crop`."""
-    return Refusal(reason=real_faces_reason(names), safer_step="leave out the images of real people")
-
-
 def refuse_sheets(names: Sequence[str]) -> None:
     """Raise DisclosureRefusedError if there are any of these sheets of real faces. Nothing can allow them."""
     if names:
@@ -41,7 +36,9 @@ def refuse_sheets(names: Sequence[str]) -> None:
 
 
 async def _check_crops(batch: Candidate) -> Refusal | None:
-    return crops_refusal(batch.content.crops) if batch.content.crops else None
+    if names := batch.content.crops:
+        return Refusal(reason=real_faces_reason(names), safer_step="leave out the images of real people")
+    return None
 
 
 async def _check_prompts(batch: Candidate) -> Refusal | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -12,7 +12,6 @@ from facechain.client.submitting.replaced_version import find_earlier
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.disclosure import Disclosure
 
-from .checks import crops_refusal
 from .earlier_version import version_refusal
 from .guessable_seeds import PUBLIC, TYPED, is_seed_public, seed_refusal
 from .refusal import DisclosureRefusedError, Refusal
@@ -45,7 +44,6 @@ async def check_planned(
     client: NodeApi | None,
     *,
     outbox: Outbox,
-    crops: Sequence[str],
     seed_commitment: bytes | None,
     is_seed_random: bool,
     disclose: Collection[str],
@@ -54,12 +52,9 @@ async def check_planned(
 ) -> None:
     """Raise DisclosureRefusedError if the gate is certain to refuse a planned batch.
 
-    `crops` names its sources from `facechain crop`. `seed_commitment` is given for a private batch with a typed seed,
-    and `verdict` for a public one.
+    `seed_commitment` is given for a private batch with a typed seed, and `verdict` for a public one.
     """
     refusals: dict[Disclosure, Refusal] = {}
-    if crops and Disclosure.CROPS not in disclose:
-        refusals[Disclosure.CROPS] = crops_refusal(crops)
     unfiltered = verdict and unfiltered_refusal("this batch", verdict, publishes_model=publishes_model)
     if unfiltered and Disclosure.UNFILTERED not in disclose:
         refusals[Disclosure.UNFILTERED] = unfiltered

@@ -1,6 +1,7 @@
 """`facechain.gan.produce` beside the command whose work it does."""
 
 import io
+import json
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,10 @@ from facechain.cli.main import run
 from facechain.client import NodeClient
 from facechain.gan import produce
 from facechain.gan.errors import ConfigError
+from facechain.media.marks import CropsRefusedError
+from facechain.media.marks.origin_label import OriginLabel
 from support.chain import SUBMITTER
+from support.folder_trees import image, write_tree
 
 RANDOM_SEED = "5f1c0e9a7b3d48e2a6c4f0918d27b5e3c8a1d6f4027e9b35d1c7a84f6e20b9d3"
 
@@ -99,3 +103,14 @@ def test_wrong_argument_is_refused_before_anything_is_written(wrong):
     with pytest.raises(ConfigError):
         produce("people", **{"count": 2} | wrong)
     assert not list(Path().glob("*people*"))
+
+
+def test_crops_are_refused_unless_disclosed():
+    write_tree("copies", {"1.png": OriginLabel.REAL_FACES.written_into(image(1))})
+    with pytest.raises(CropsRefusedError, match="show real people"):
+        produce("batch", images="copies", model="ours")
+    assert not Path("batch").exists()
+    produce("batch", images="copies", model="ours", disclose=["crops"])
+    assert json.loads(Path("batch/batch.json").read_text())["origin"] == "real-faces"
+    with pytest.raises(ConfigError, match="cannot be disclosed"):
+        produce("other", disclose=["faces"])
