@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import CheckFailedError
 from facechain.consensus.audit.privacy_claims import (
     REFERENCE,
     UNRELIABLE_COMPARISON,
@@ -14,6 +16,7 @@ from facechain.consensus.audit.privacy_claims import (
 )
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.file_list import FileList
 from facechain.media.files.generator_verdict import UNKNOWN_DATA
 from facechain.media.files.image_finder import join_names
 
@@ -86,7 +89,8 @@ async def check_unfiltered(batch: Candidate) -> Refusal | None:
         return None
     verdict = await in_thread(lambda: batch.verdict)
     publishes_model = draft.published_model is not None
-    if publishes_model and await in_thread(_has_left_gaps, batch):
+    is_private = public_data_name(draft.stages) is not None
+    if publishes_model and is_private and await in_thread(_has_left_gaps, batch, _weights_of(draft)):
         verdict = replace(verdict, model_reveals_faces=True)
     others = await in_thread(lambda: list(_other_reasons(batch)))
     return unfiltered_refusal(draft.source, verdict, publishes_model=publishes_model, others=others)
@@ -102,21 +106,47 @@ def _other_reasons(batch: Candidate) -> Iterator[tuple[str, str]]:
             ),
             "move those files out of the folder",
         )
+    attached = {digest.hex() for digest in batch.content.private_generators}
+    if batch.publishes_files and attached and _has_left_gaps(batch, attached):
+        yield (
+            "with the attached generator, anyone could make the faces that a release filter rejected in an earlier batch",
+            "move the generator out of the folder",
+        )
+    draft = batch.draft
+    if public_data_name(draft.stages) is not None and _has_gaps(draft) and _is_generator_public(batch):
+        yield (
+            (
+                f"{draft.source} may have been filtered against its private generator's own data, and that generator "
+                "is public, so anyone could make the rejected faces"
+            ),
+            "make a new batch without --reference",
+        )
 
 
-def _has_left_gaps(batch: Candidate) -> bool:
-    """Return whether the generator is private, and an earlier batch of it may have been filtered against its own data."""
-    if public_data_name(batch.draft.stages) is None:
-        return False
-    weights = _weights_of(batch.draft)
-    filters = (
-        dict(stage.details)
-        for _, earlier in batch.earlier
-        if weights & _weights_of(earlier)
-        for stage in earlier.stages
-        if stage.stage_type is StageType.FILTER
-    )
+def _has_left_gaps(batch: Candidate, weights: set[str]) -> bool:
+    """Return whether an earlier batch of the generator with these hashes has gaps."""
+    return any(weights & _weights_of(earlier) and _has_gaps(earlier) for _, earlier in batch.earlier)
+
+
+def _has_gaps(draft: Draft) -> bool:
+    """Return whether a batch may have been filtered against its generator's own data."""
+    filters = (dict(stage.details) for stage in draft.stages if stage.stage_type is StageType.FILTER)
     return any("rejected" in each and each.get(REFERENCE) != FilterReference.OTHER for each in filters)
+
+
+def _is_generator_public(batch: Candidate) -> bool:
+    """Return whether a signed batch has this one's generator as its published model, or among its attachments."""
+    weights = _weights_of(batch.draft)
+    for saved, earlier in batch.earlier:
+        if not saved.is_signed:  # it is refused in its turn
+            continue
+        if earlier.published_model is not None and weights & _weights_of(earlier):
+            return True
+        with suppress(CheckFailedError, OSError):
+            attached = FileList.of(listed).attachments() if (listed := saved.file_list()) else ()
+            if any(file.digest.hex() in weights for file in attached):
+                return True
+    return False
 
 
 def _weights_of(draft: Draft) -> set[str]:

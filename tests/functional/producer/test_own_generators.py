@@ -135,7 +135,7 @@ def test_a_private_run_publishes_neither_measurements_nor_gaps_by_default(said):
     write_folder(made_faces(people=40, per_person=1, seed=7), Path("others"))
     said(f"{PRODUCE} --out compared --reference others --disclose unfiltered")
     said("submit --batch early --key sam")
-    said(f"{PRODUCE} --out filtered --reference faces")
+    said(f"{PRODUCE} --out filtered --reference faces --disclose unfiltered")
     assert "--disclose unfiltered" in said("submit --batch late --key sam --yes", 5)
     assert "--disclose unfiltered" in said(f"{PRODUCE} --out model --publish-model", 5)
 
@@ -209,3 +209,19 @@ def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
     said(f"{submit} --no-objects")
     assert "--disclose unfiltered" in said("submit --batch set --upload-only --key sam --yes", 5)
     said(f"{submit} --disclose unfiltered")
+
+
+@pytest.mark.parametrize("is_attached", [False, True])
+@pytest.mark.parametrize("is_model_first", [False, True])
+def test_a_private_generator_and_its_gaps_are_not_both_published(said, is_attached, is_model_first):
+    said(f"{TRAIN} --dp-epsilon 9")
+    shutil.copy("run/generator.safetensors", write_tree("set", {"1.png": image(1)}))
+    attach = "submit --batch set --publish-folder --key sam"
+    model = attach if is_attached else f"{PRODUCE} --out model --publish-model"
+    gaps = f"{PRODUCE} --out gaps --reference faces"
+    first, second = (model, gaps) if is_model_first else (gaps, model)
+    said(f"{first} --yes")
+    assert "--disclose unfiltered" in said(f"{second} --yes", 5)
+    said(f"{PRODUCE} --out usual --yes")
+    said(f"{PRODUCE} --out private --reference faces --private --yes")
+    said(f"{second} --yes --disclose unfiltered")
