@@ -118,7 +118,7 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
 
 def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:
     """Examine the files at `path` that have one of these hashes. A file that cannot be read is not uploaded either."""
-    found = []
+    found, names = [], []
     with suppress(FileRejected, OSError), open_source(path, keep_broken=True) as source:
         found.append(PrivateContent(crop_folders=origin_of_source(source, [path]).real_faces))
         search = VerdictSearch(source)
@@ -126,8 +126,10 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
             with suppress(FileRejected):
                 data, shown = source.read(name), source.describe(name)
                 if (digest := sha256(data)) in images:
+                    names.append(name)
                     found.append(PrivateContent.of([(shown, private_in(name, data))]))
                 elif digest in attached:
                     found.append(in_attachment(shown, data, search.of_image(path, name)))
                     found.append(in_attached_generator(shown, digest, io.BytesIO(data)))
+        found.append(PrivateContent(verdict=verdict_on_files(path, source, names)))
     return PrivateContent.of_all(found)

@@ -59,6 +59,8 @@ class Candidate:
     """Whether the pixels were made just now, so that no earlier batch can have them."""
     reads_archive: bool = True
     """Without it, confirmed batches that have left the outbox are known only through the node."""
+    is_unchecked: bool = False
+    """Whether the files were never searched for real faces, and are no longer there to be searched."""
     _waiting: Mapping[bytes, ErasedFile] = field(default_factory=dict, init=False)
     """The files whose erasure was still in no block just before `statuses` asked the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
@@ -86,6 +88,9 @@ class Candidate:
         records, listed = batch.records(), batch.file_list()
         attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
         search = partial(search_files, images=set(records.file_hashes()), attached=attached)
+        is_gone = draft.folder is None and not draft.is_list
+        # A generator's own output has no crops, and files that must be uploaded have their own check.
+        needs_search = draft.micro_batch == 0 and not draft.uploads_files
         return cls(
             client=client,
             outboxes=[outbox],
@@ -93,6 +98,7 @@ class Candidate:
             records=records,
             content=PrivateContent() if draft.folder is None else search(Path(draft.path)),
             describe=lambda at: f"image {at + 1} of {draft.source}",
+            is_unchecked=is_gone and needs_search and batch.predates_gate(),
         )
 
     @property

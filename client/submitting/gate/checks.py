@@ -38,6 +38,11 @@ def refuse_sheets(names: Sequence[str]) -> None:
 async def _check_crops(batch: Candidate) -> Refusal | None:
     if names := batch.content.crops:
         return Refusal(reason=real_faces_reason(names), safer_step="leave out the images of real people")
+    if batch.is_unchecked:
+        return Refusal(
+            reason=f"{batch.draft.source} is gone, and its images were never checked for real faces",
+            safer_step="restore it, or submit the images from where they are now",
+        )
     return None
 
 

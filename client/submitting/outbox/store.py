@@ -714,7 +714,14 @@ class OutboxBatch:
 
     def set_network(self, network: bytes) -> None:
         """Record in the saved batch.json which network the batch is submitted to."""
-        self.keep_draft(replace(self.draft(), network=network))
+        content = replace(self.draft(), network=network).to_json()
+        if self.predates_gate():
+            del content["disclose"]
+        write_durably(self.path / "batch.json", _encode(content))
+
+    def predates_gate(self) -> bool:
+        """Return whether the draft was saved without any of the gate's checks. Such a draft lacks `disclose`."""
+        return "disclose" not in (_decode(self.path / "batch.json") or {})
 
     def keep_draft(self, draft: Draft) -> None:
         """Replace the description of a batch. Once it is signed, only what was disclosed may change."""

@@ -54,9 +54,9 @@ def labels_of(batch):
     return [stage["label"] for stage in json.loads(Path(batch, "batch.json").read_text())["stages"]]
 
 
-def forget_verdict(path):
+def forget(path, field):
     content = json.loads(Path(path).read_text())
-    del content["verdict"]
+    del content[field]
     Path(path).write_text(json.dumps(content))
 
 
@@ -67,7 +67,7 @@ def test_only_filtered_faces_are_published(said):
     assert "filter" in labels_of("usual")
     assert "without --publish-model" in said(f"{PRODUCE} --out model --publish-model --yes", 5)
     said(f"{PRODUCE} --out older --no-submit")
-    forget_verdict("older/batch.json")
+    forget("older/batch.json", "verdict")
     said("submit --batch older --key sam")
     said("certificate new Example")
     said("mark usual/images --out marked")
@@ -104,7 +104,7 @@ def test_generated_faces_are_refused_by_every_way_in(said):
     assert "--disclose unfiltered" in said(
         "produce --images made.zip --model m --out again --key sam --yes", 5
     )
-    forget_verdict("above/made/stage.json")
+    forget("above/made/stage.json", "verdict")
     assert "--disclose unfiltered" in said("submit --batch above/made --key sam --yes", 5)
 
 
@@ -225,3 +225,14 @@ def test_a_private_generator_and_its_gaps_are_not_both_published(said, is_attach
     said(f"{PRODUCE} --out usual --yes")
     said(f"{PRODUCE} --out private --reference faces --private --yes")
     said(f"{second} --yes --disclose unfiltered")
+
+
+def test_a_waiting_draft_of_a_batchs_images_is_checked(said, silent):
+    said(TRAIN)
+    Path("faces").rename("moved")
+    said(f"{PRODUCE} --out batch --no-submit")
+    said(f"submit --batch batch/images --key sam --yes --disclose unfiltered --api {silent}", 4)
+    (draft,) = Path().glob("**/groups/*/batch.json")
+    forget(draft, "disclose")
+    assert "--disclose unfiltered" in said("submit --resume", 5)
+    said("submit --resume --disclose unfiltered")

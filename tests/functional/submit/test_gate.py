@@ -131,18 +131,18 @@ def by_attaching(lab, disclose):
     return by_command(*SUBMIT, "--publish-folder", "--attach", "1.png")(lab, disclose)
 
 
+def forget_disclosures():
+    """Make the unsigned draft look as release 0.15.0 saved it."""
+    (batch,) = (batch for batch in Outbox(Path("data/outbox")).batches() if not batch.is_signed)
+    file = batch.path / "batch.json"
+    file.write_text(json.dumps({k: v for k, v in json.loads(file.read_text()).items() if k != "disclose"}))
+
+
 def by_old_draft(lab, disclose):
     """Leave a draft unsigned, without the field for what was disclosed, and resume it."""
     if not disclose:
         command(*SUBMIT, "--disclose", "crops,withheld,prompts,metadata", "--api", lab.silent)
-        (file,) = (
-            batch.path / "batch.json"
-            for batch in Outbox(Path("data/outbox")).batches()
-            if not batch.is_signed
-        )
-        file.write_text(
-            json.dumps({k: v for k, v in json.loads(file.read_text()).items() if k != "disclose"})
-        )
+        forget_disclosures()
     return by_command("submit", "--resume")(lab, disclose)
 
 
@@ -251,3 +251,22 @@ def test_comparison_copies_go_only_to_the_own_node(
     receipt = output(capsys, *SUBMIT, "--unpublished", *options)
     assert len(copies) == sent
     assert any("no comparison copies" in warning for warning in receipt["warnings"]) == (not sent)
+
+
+@pytest.mark.parametrize("option", ["--unpublished", "--no-objects"])
+@pytest.mark.parametrize("way_out", ["restore", "submit again", "disclose", "checked before"])
+def test_an_unchecked_draft_whose_folder_is_gone_is_not_signed(lab, silent, option, way_out):
+    write_tree("ours", {"1.png": image(1)})
+    assert command(*SUBMIT, option, "--api", silent)[0] == 4
+    Path("ours").rename("moved")
+    if way_out != "checked before":
+        forget_disclosures()
+        for _ in range(2):
+            code, err = command("submit", "--resume")
+            assert code == 5
+    if way_out == "restore":
+        Path("moved").rename("ours")
+    elif way_out == "submit again":
+        must("submit", "--batch", "moved", option, *SIGNED)
+    must(*(advised(err)[-1] if way_out == "disclose" else ("submit", "--resume")))
+    assert all(batch.is_signed for batch in Outbox(Path("data/outbox")).batches())
