@@ -240,11 +240,7 @@ def _describe(encoded: EncodedImages, manifest: bytes, facts: BatchFacts) -> dic
         "height": encoded.height,
         "public": facts.public,
         "seed": facts.seed.hex() if facts.public and facts.seed else None,
-        **(
-            {}
-            if facts.seed is None or facts.is_seed_random is None
-            else {"random_seed": facts.is_seed_random}
-        ),
+        **({} if facts.is_seed_random is None else {"random_seed": facts.is_seed_random}),
         "micro_batch": facts.micro_batch,
         "manifest_sha256": hashlib.sha256(manifest).hexdigest(),
         "stages": [record.to_json() for record in extend(facts.stages)],

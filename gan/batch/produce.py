@@ -492,12 +492,16 @@ class BatchJob:
             has_watermarks=has_watermarks,
             without_face=len(without_face),
         )
+        has_seed = self.declared is None or has_watermarks
+        is_seed_random = options.is_seed_random if has_seed else None
+        if self.declared is not None and self.declared.verdict.is_seed_guessable:
+            is_seed_random = False
         return BatchFacts(
             public=options.public,
-            seed=options.seed if self.declared is None or has_watermarks else None,
+            seed=options.seed if has_seed else None,
             micro_batch=options.micro_batch if self.declared is None else 0,
             verdict=self.verdict,
-            is_seed_random=options.is_seed_random,
+            is_seed_random=is_seed_random,
             stages=stages,
             model=options.model_statement or find_label(stages, StageType.TRAINING),
             clustering=find_label(stages, StageType.CLUSTERING),

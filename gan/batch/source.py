@@ -196,7 +196,7 @@ class BatchSource:
         earlier = self.loaded.verdict
         if earlier.is_unreliable and release_filter is None:  # the new batch has no stage that would say so
             earlier = replace(earlier, unfiltered_data=(*earlier.unfiltered_data, UNKNOWN_DATA))
-        earlier = replace(earlier, is_unreliable=False)
+        earlier = replace(earlier, is_unreliable=False, is_seed_guessable=False)
         if earlier == GeneratorVerdict():
             return None
         return replace(

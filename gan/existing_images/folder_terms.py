@@ -16,6 +16,7 @@ from facechain.media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
 from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.system.errors import ExplainedError
+from facechain.system.files.file_names import ORIGIN_FILE
 
 
 def terms_in(file: File) -> str | None:
@@ -32,10 +33,13 @@ def terms_in(file: File) -> str | None:
 
 
 def verdict_in(file: File) -> GeneratorVerdict:
-    """Return the verdict in a file that `produce` or `generate` wrote. Any other file has nothing against its images."""
-    if PurePosixPath(file.path).name in {BATCH_FILE, STAGE_FILE}:
-        with suppress(ExplainedError, KeyError, TypeError, ValueError, RecursionError):
+    """Return the verdict in a file that `produce`, `generate` or `mark` wrote. Any other has nothing against its images."""
+    name = PurePosixPath(file.path).name
+    with suppress(ExplainedError, KeyError, TypeError, ValueError, RecursionError):
+        if name in {BATCH_FILE, STAGE_FILE}:
             return GeneratorVerdict.of_record(file.read(DOCUMENT_BYTES_MAX))
+        if name == ORIGIN_FILE:
+            return GeneratorVerdict.of_marked(file.read(DOCUMENT_BYTES_MAX))
     return GeneratorVerdict()
 
 

@@ -43,8 +43,8 @@ ANONYMIZATION_FORMAT: Final = f"{_ANONYMIZATION_PREFIX}2"
 ORIGIN_FIELD: Final = "origin"
 REAL_FACES: Final = "real-faces"
 """The value of `ORIGIN_FIELD`, in a batch's `batch.json` and in `ORIGIN_FILE`."""
-ORIGIN_RECORD: Final = json.dumps({"format": "facechain-origin-1", ORIGIN_FIELD: REAL_FACES}).encode() + b"\n"
-"""The content of `ORIGIN_FILE`."""
+RANDOM_SEED_FIELD: Final = "random_seed"
+"""It is false in a record of images whose seed was typed and does not look random."""
 
 REAL_FACES_KEYWORD: Final = "facechain-real-faces-1"
 """The keyword of the text chunk that marks a PNG file as a sheet with real faces."""
@@ -98,6 +98,21 @@ class FileOrigin:
 def real_faces_reason(names: Sequence[str]) -> str:
     """Return why these files or folders from `facechain crop` are refused."""
     return f"{join_names(names)} came from `facechain crop`, so those images show real people"
+
+
+def origin_record(earlier: bytes, *, has_real_faces: bool, is_seed_guessable: bool) -> bytes:
+    """Return the content of an `ORIGIN_FILE` that says this, and also whatever its `earlier` content said."""
+    content: dict[str, object] = {"format": "facechain-origin-1"}
+    if has_real_faces or _SAYS_REAL_FACES.search(earlier):
+        content[ORIGIN_FIELD] = REAL_FACES
+    if is_seed_guessable or has_guessable_seed(earlier):
+        content[RANDOM_SEED_FIELD] = False
+    return json.dumps(content).encode() + b"\n"
+
+
+def has_guessable_seed(record: bytes) -> bool:
+    """Return whether the content of an `ORIGIN_FILE` says that the images' seed can be guessed."""
+    return re.search(rb'"%b":\s*false' % RANDOM_SEED_FIELD.encode(), record) is not None
 
 
 def origin_of_record(path: str, read: Callable[[], bytes]) -> FileOrigin:

@@ -29,10 +29,10 @@ from facechain.consensus.audit.privacy_claims import (
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.built_in_generators import built_in_generator
 from facechain.system.errors import ExplainedError
-from facechain.system.files.file_names import BATCH_FILE, STAGE_FILE
+from facechain.system.files.file_names import BATCH_FILE, ORIGIN_FILE, STAGE_FILE
 from facechain.system.files.file_sources import Source, read_path
 
-from .file_origin import both_ends
+from .file_origin import RANDOM_SEED_FIELD, both_ends, has_guessable_seed
 
 FILE_FORMAT: Final = "format"
 """The key of a detail that only the records which are built from a generator's file have."""
@@ -64,7 +64,7 @@ _NOT_OUR_RECORD: Final = (ExplainedError, OSError, KeyError, TypeError, ValueErr
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GeneratorVerdict:
-    """What stands in the way of publishing the images of a generator that facechain trained."""
+    """What stands in the way of publishing the images that facechain generated, or of keeping them private."""
 
     unfiltered_data: tuple[str, ...] = ()
     """The digest, or `UNKNOWN_DATA`, of each data set that was learned without privacy and that the filter lacked."""
@@ -73,6 +73,8 @@ class GeneratorVerdict:
     has_few_faces: bool = False
     is_unreliable: bool = False
     """Whether a release filter could have missed copies. The filter's stage records that, whatever the generator."""
+    is_seed_guessable: bool = False
+    """Whether anyone could generate the images again, whatever the generator. A record has that in `RANDOM_SEED_FIELD`."""
 
     @property
     def may_be_copies(self) -> bool:
@@ -80,7 +82,11 @@ class GeneratorVerdict:
         return bool(self.unfiltered_data) or self.is_unreliable
 
     def to_json(self) -> dict[str, Any]:
-        return {name: value for name, value in asdict(self).items() if name != "is_unreliable"}
+        return {
+            name: value
+            for name, value in asdict(self).items()
+            if name not in {"is_unreliable", "is_seed_guessable"}
+        }
 
     @classmethod
     def of_all(cls, verdicts: Iterable[GeneratorVerdict]) -> Self:
@@ -91,6 +97,7 @@ class GeneratorVerdict:
             model_reveals_faces=any(each.model_reveals_faces for each in verdicts),
             has_few_faces=any(each.has_few_faces for each in verdicts),
             is_unreliable=any(each.is_unreliable for each in verdicts),
+            is_seed_guessable=any(each.is_seed_guessable for each in verdicts),
         )
 
     @classmethod
@@ -104,9 +111,19 @@ class GeneratorVerdict:
             raise TypeError("the record is not a JSON object")
         stages = list(map(DescribedStage.of, content["stages"]))
         has_generation = any(stage.get("stage_type") == "generation" for stage in content["stages"])
-        if needs_generation and not has_generation and VERDICT_FIELD not in content:
+        if (
+            needs_generation
+            and not has_generation
+            and content.keys().isdisjoint({VERDICT_FIELD, RANDOM_SEED_FIELD})
+        ):
             raise ValueError("the record is not that of generated images")
-        return cls.of(content.get(VERDICT_FIELD), stages)
+        verdict = cls.of(content.get(VERDICT_FIELD), stages)
+        return replace(verdict, is_seed_guessable=content.get(RANDOM_SEED_FIELD) is False)
+
+    @classmethod
+    def of_marked(cls, data: bytes) -> Self:
+        """Return what the `ORIGIN_FILE` in a folder of marked copies says about their seed."""
+        return cls(is_seed_guessable=has_guessable_seed(data))
 
     @classmethod
     def of(cls, saved: Mapping[str, Any] | None, stages: Sequence[StageLike]) -> Self:
@@ -163,14 +180,25 @@ class VerdictSearch:
         return GeneratorVerdict.of_all([*found, self._inside(posixpath.dirname(name))])
 
     def _search_source(self, folder: str) -> GeneratorVerdict:
+        found = [self._closest_inside(folder)]
+        with suppress(*_NOT_OUR_RECORD):
+            if self._source is not None and (name := posixpath.join(folder, ORIGIN_FILE)) in self._names:
+                found.append(GeneratorVerdict.of_marked(self._source.read(name, max_bytes=_RECORD_BYTES_MAX)))
+        return GeneratorVerdict.of_all(found)
+
+    def _closest_inside(self, folder: str) -> GeneratorVerdict:
         for name in (posixpath.join(folder, BATCH_FILE), posixpath.join(folder, STAGE_FILE)):
             with suppress(*_NOT_OUR_RECORD):
                 if self._source is not None and name in self._names:
                     return GeneratorVerdict.of_record(self._source.read(name, max_bytes=_RECORD_BYTES_MAX))
-        return self._inside(folder.rpartition("/")[0]) if folder else GeneratorVerdict()
+        return self._closest_inside(folder.rpartition("/")[0]) if folder else GeneratorVerdict()
 
     def _search_disk(self, folder: Path) -> GeneratorVerdict:
-        return GeneratorVerdict.of_all([_closest_on_disk(start) for start in both_ends(folder)])
+        found = [_closest_on_disk(start) for start in both_ends(folder)]
+        with suppress(*_NOT_OUR_RECORD):
+            if (path := folder / ORIGIN_FILE).is_file():
+                found.append(GeneratorVerdict.of_marked(read_path(str(path), _RECORD_BYTES_MAX)))
+        return GeneratorVerdict.of_all(found)
 
 
 def _closest_on_disk(start: Path) -> GeneratorVerdict:

@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Final
@@ -21,11 +22,12 @@ from facechain.media.disclosure import Disclosure, read_disclosures
 from facechain.media.errors import CropsRefusedError, UnfilteredRefusedError
 from facechain.media.files.file_origin import (
     ANONYMIZATION_FILE,
-    ORIGIN_RECORD,
     SHEET,
+    START_BYTES,
     FileOrigin,
     is_sheet,
     origin_of_each,
+    origin_record,
     real_faces_reason,
 )
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
@@ -122,10 +124,10 @@ def mark_files(
             _refuse_unfiltered(images, verdicts)
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
-        for number, (image, origin) in enumerate(zip(images, origins, strict=True), 1):
+        for number, (image, origin, verdict) in enumerate(zip(images, origins, verdicts, strict=True), 1):
             on_progress("mark", number, len(images))
             try:
-                files.append(output.write(image, origin))
+                files.append(output.write(image, origin, verdict))
             except Exception as error:
                 if not callable(getattr(error, "diagnostics", None)):
                     raise
@@ -194,7 +196,7 @@ class _MarkedFolder(ResultFolder):
             write_file(file, numbering.encode())
         self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
 
-    def write(self, image: FoundImage, origin: FileOrigin) -> MarkedFile:
+    def write(self, image: FoundImage, origin: FileOrigin, verdict: GeneratorVerdict) -> MarkedFile:
         """Write the marked copy of an image, unless an earlier run already did."""
         if origin.anonymized:
             raise anonymized_image_error(
@@ -203,23 +205,31 @@ class _MarkedFolder(ResultFolder):
         data, target = image.read(), self.path / image.output_name
         if is_sheet(data, lambda: data):
             raise CropsRefusedError(f"it is {SHEET}", advice="move it out of the folder")
-        notes = None if self.has(image.output_name) else self._mark(image, data, origin)
+        record = partial(self._record_origin, image, origin, verdict)
+        notes = None if self.has(image.output_name) else self._mark(image, data, record)
         if notes is None:
             self.read_existing(image, lambda marked: self._is_copy(marked, data))
-            self._record_origin(image, origin)
+            with self.locked():
+                record()
         return MarkedFile(
             source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
         )
 
-    def _record_origin(self, image: FoundImage, origin: FileOrigin) -> None:
-        """If the image shows a real face, say so in the folder of its copy."""
-        record = (self.path / image.output_name).with_name(ORIGIN_FILE)
-        if origin.real_faces and not record.exists():
+    def _record_origin(self, image: FoundImage, origin: FileOrigin, verdict: GeneratorVerdict) -> None:
+        """If the image shows a real face, or its seed can be guessed, say so in the folder of its copy."""
+        if not (origin.real_faces or verdict.is_seed_guessable):
+            return
+        file = (self.path / image.output_name).with_name(ORIGIN_FILE)
+        earlier = read_path(str(file), START_BYTES) if file.is_file() else b""
+        record = origin_record(
+            earlier, has_real_faces=bool(origin.real_faces), is_seed_guessable=verdict.is_seed_guessable
+        )
+        if record != earlier:
             with suppress(FileExistsError, NotADirectoryError):  # `create` reports those
-                make_folders(record.parent)
-                write_file(record, ORIGIN_RECORD)
+                make_folders(file.parent)
+                write_file(file, record)
 
-    def _mark(self, image: FoundImage, data: bytes, origin: FileOrigin) -> tuple[str, ...] | None:
+    def _mark(self, image: FoundImage, data: bytes, record: Callable[[], None]) -> tuple[str, ...] | None:
         """Mark an image, write its output file, and return notes on what the copy could not preserve.
 
         Return None if another process wrote a file of that name meanwhile.
@@ -233,7 +243,7 @@ class _MarkedFolder(ResultFolder):
         marked = self._marker.mark(data, None if seed is None else watermark_code(seed, number), seed=seed)
         with self.locked():
             if not self.has(name):  # the record comes first, so that no crash leaves a copy without it
-                self._record_origin(image, origin)
+                record()
             return marked.notes if self.create(image, marked.data) else None
 
     def _is_copy(self, marked: bytes, data: bytes) -> bool:

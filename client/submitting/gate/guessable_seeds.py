@@ -46,8 +46,11 @@ def seed_refusal(source: object, fault: str) -> Refusal:
 
 async def check_seed(batch: Candidate) -> Refusal | None:
     draft = batch.draft
-    stated = generation_of(draft).get("seed_commitment")
-    if draft.publication is not Publication.PRIVATE or stated is None or batch.has_new_images:
+    if draft.publication is not Publication.PRIVATE or batch.has_new_images:
+        return None
+    if batch.content.verdict.is_seed_guessable:
+        return seed_refusal(draft.source, TYPED)
+    if (stated := generation_of(draft).get("seed_commitment")) is None:
         return None
     if await in_thread(_has_typed_seed, draft.folder, stated):
         return seed_refusal(draft.source, TYPED)

@@ -270,3 +270,28 @@ def test_an_unchecked_draft_whose_folder_is_gone_is_not_signed(lab, silent, opti
         must("submit", "--batch", "moved", option, *SIGNED)
     must(*(advised(err)[-1] if way_out == "disclose" else ("submit", "--resume")))
     assert all(batch.is_signed for batch in Outbox(Path("data/outbox")).batches())
+
+
+GENERATE = ("generate", "--count", "1", "--out", "made")
+FROM_FOLDER = ("produce", "--model", "m", "--clusters", "1", "--out", "batch", "--images")
+MARK = ("mark", "made", "--out", "marked")
+AWAY_FROM_THE_RECORD = {
+    "marked": [GENERATE, MARK, ("submit", "--batch", "marked")],
+    "marked twice": [GENERATE, MARK, ("mark", "marked", "--out", "again"), ("submit", "--batch", "again")],
+    "produced": [GENERATE, (*FROM_FOLDER, "made")],
+    "marked and produced": [GENERATE, MARK, (*FROM_FOLDER, "marked")],
+    "produced first": [GENERATE, (*FROM_FOLDER, "made", "--no-submit"), ("submit", "--batch", "batch")],
+    "images of a batch": [("produce", "--no-submit", *GENERATE[1:]), ("submit", "--batch", "made/images")],
+}
+
+
+@pytest.mark.parametrize("way", AWAY_FROM_THE_RECORD)
+@pytest.mark.parametrize("seed, code", [(("--seed", "2026"), 5), ((), 0)])
+def test_a_typed_seed_is_known_where_the_images_have_no_generation_stage(lab, way, seed, code):
+    first, *steps, last = AWAY_FROM_THE_RECORD[way]
+    must("certificate", "new", "Example")
+    for step in ((*first, *seed), *steps):
+        must(*step)
+    assert command(*last, "--private", *SIGNED)[0] == code
+    if code:
+        must(*last, "--private", *SIGNED, "--disclose", "seed")
