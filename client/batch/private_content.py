@@ -94,7 +94,7 @@ def verdict_on_files(path: Path, source: Source, names: Iterable[str]) -> Genera
     search = VerdictSearch(source)
     # No link in a folder is followed, so one image stands for all that are beside it.
     one_per_folder = {name.rpartition("/")[0]: name for name in names}.values()
-    return GeneratorVerdict.of_all(search.of_image(path, name) for name in one_per_folder)
+    return GeneratorVerdict.of_all(search.of_member(path, name) for name in one_per_folder)
 
 
 def in_attached_generator(name: str, digest: bytes, file: IO[bytes]) -> PrivateContent:
@@ -129,7 +129,7 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
                     names.append(name)
                     found.append(PrivateContent.of([(shown, private_in(name, data))]))
                 elif digest in attached:
-                    found.append(in_attachment(shown, data, search.of_image(path, name)))
+                    found.append(in_attachment(shown, data, search.of_member(path, name)))
                     found.append(in_attached_generator(shown, digest, io.BytesIO(data)))
         found.append(PrivateContent(verdict=verdict_on_files(path, source, names)))
     return PrivateContent.of_all(found)

@@ -312,7 +312,7 @@ def _private_content(
                     f"{shown} is an anonymised photograph, which cannot be published",
                     advice="move it out of the folder",
                 )
-            yield in_attachment(shown, data, search.of_image(path, name))
+            yield in_attachment(shown, data, search.of_member(path, name))
 
 
 def _warnings(path: Path, names: Sequence[str], withheld: Sequence[str]) -> Iterator[str]:

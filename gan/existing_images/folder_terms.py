@@ -14,6 +14,7 @@ from facechain.gan.provenance_records import StageRecord, recorded_terms
 from facechain.media.dataset.batch_file import parse_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
+from facechain.media.files.file_origin import has_guessable_seed
 from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.system.errors import ExplainedError
 from facechain.system.files.file_names import ORIGIN_FILE
@@ -39,7 +40,7 @@ def verdict_in(file: File) -> GeneratorVerdict:
         if name in {BATCH_FILE, STAGE_FILE}:
             return GeneratorVerdict.of_record(file.read(DOCUMENT_BYTES_MAX))
         if name == ORIGIN_FILE:
-            return GeneratorVerdict.of_marked(file.read(DOCUMENT_BYTES_MAX))
+            return GeneratorVerdict(is_seed_guessable=has_guessable_seed(file.read(DOCUMENT_BYTES_MAX)))
     return GeneratorVerdict()
 
 

@@ -121,11 +121,6 @@ class GeneratorVerdict:
         return replace(verdict, is_seed_guessable=content.get(RANDOM_SEED_FIELD) is False)
 
     @classmethod
-    def of_marked(cls, data: bytes) -> Self:
-        """Return what the `ORIGIN_FILE` in a folder of marked copies says about their seed."""
-        return cls(is_seed_guessable=has_guessable_seed(data))
-
-    @classmethod
     def of(cls, saved: Mapping[str, Any] | None, stages: Sequence[StageLike]) -> Self:
         """Return the verdict that `to_json` saved. If there is none, or it is malformed, judge by the folder's stages."""
         is_unreliable = any(
@@ -164,51 +159,63 @@ class GeneratorVerdict:
 class VerdictSearch:
     """Finds the verdicts on images, inside their folder or archive `source` and in the folders above them on disk.
 
-    The closest record counts. Each folder is searched once.
+    The closest record counts. A link is searched from both of its ends, and each folder only once.
     """
 
     def __init__(self, source: Source | None = None) -> None:
         self._source = source
         self._names = frozenset(() if source is None else source.names)
-        self._inside, self._on_disk = cache(self._search_source), cache(self._search_disk)
+        self._inside = cache(self._closest_inside)
+        self._above = cache(self._closest_on_disk)
+        self._on_disk = cache(self._search_disk)
 
     def of_image(self, path: Path, name: str = "") -> GeneratorVerdict:
         """Return the verdict on the image `name` in the folder or archive `path`, or on the file `path` itself."""
         file = path / name
-        places = both_ends(file) if os.path.islink(file) else [file]  # noqa: PTH114 - it never raises
-        found = [self._on_disk(place.parent) for place in places]
-        return GeneratorVerdict.of_all([*found, self._inside(posixpath.dirname(name))])
-
-    def _search_source(self, folder: str) -> GeneratorVerdict:
-        found = [self._closest_inside(folder)]
-        with suppress(*_NOT_OUR_RECORD):
-            if self._source is not None and (name := posixpath.join(folder, ORIGIN_FILE)) in self._names:
-                found.append(GeneratorVerdict.of_marked(self._source.read(name, max_bytes=_RECORD_BYTES_MAX)))
+        found = [self._on_disk(file.parent) if self._source is None else self.of_member(path, name)]
+        if os.path.islink(file):  # noqa: PTH114 - it never raises
+            found += (self._on_disk(end.parent) for end in both_ends(file))
         return GeneratorVerdict.of_all(found)
 
-    def _closest_inside(self, folder: str) -> GeneratorVerdict:
-        for name in (posixpath.join(folder, BATCH_FILE), posixpath.join(folder, STAGE_FILE)):
-            with suppress(*_NOT_OUR_RECORD):
-                if self._source is not None and name in self._names:
-                    return GeneratorVerdict.of_record(self._source.read(name, max_bytes=_RECORD_BYTES_MAX))
-        return self._closest_inside(folder.rpartition("/")[0]) if folder else GeneratorVerdict()
-
-    def _search_disk(self, folder: Path) -> GeneratorVerdict:
-        found = [_closest_on_disk(start) for start in both_ends(folder)]
+    def of_member(self, path: Path, name: str) -> GeneratorVerdict:
+        """Return the verdict on an image of the source at `path`, which is known not to be a link."""
+        folder = posixpath.dirname(name)
+        verdict = self._inside(folder) or self._on_disk(path, has_image=False)
         with suppress(*_NOT_OUR_RECORD):
-            if (path := folder / ORIGIN_FILE).is_file():
-                found.append(GeneratorVerdict.of_marked(read_path(str(path), _RECORD_BYTES_MAX)))
-        return GeneratorVerdict.of_all(found)
+            if has_guessable_seed(self._read(posixpath.join(folder, ORIGIN_FILE))):
+                return replace(verdict, is_seed_guessable=True)
+        return verdict
 
+    def _read(self, name: str) -> bytes:
+        if self._source is None or name not in self._names:
+            return b""
+        return self._source.read(name, max_bytes=_RECORD_BYTES_MAX)
 
-def _closest_on_disk(start: Path) -> GeneratorVerdict:
-    for folder in (start, *start.parents):
-        for path in (folder / BATCH_FILE, folder / STAGE_FILE):
+    def _closest_inside(self, folder: str) -> GeneratorVerdict | None:
+        for name in (BATCH_FILE, STAGE_FILE):
             with suppress(*_NOT_OUR_RECORD):
-                if path.is_file():
-                    data = read_path(str(path), _RECORD_BYTES_MAX)
-                    return GeneratorVerdict.of_record(data, needs_generation=folder != start)
-    return GeneratorVerdict()
+                if data := self._read(posixpath.join(folder, name)):
+                    return GeneratorVerdict.of_record(data)
+        return self._inside(folder.rpartition("/")[0]) if folder else None
+
+    def _search_disk(self, folder: Path, *, has_image: bool = True) -> GeneratorVerdict:
+        verdict = GeneratorVerdict.of_all(self._above(end, is_own=has_image) for end in both_ends(folder))
+        with suppress(*_NOT_OUR_RECORD):
+            if has_image and has_guessable_seed(_read_record(folder / ORIGIN_FILE)):
+                return replace(verdict, is_seed_guessable=True)
+        return verdict
+
+    def _closest_on_disk(self, folder: Path, *, is_own: bool) -> GeneratorVerdict:
+        """Unless the image is in `folder` itself, a training run's record does not count, since it may be above anything."""
+        for name in (BATCH_FILE, STAGE_FILE):
+            with suppress(*_NOT_OUR_RECORD):
+                if data := _read_record(folder / name):
+                    return GeneratorVerdict.of_record(data, needs_generation=not is_own)
+        return GeneratorVerdict() if folder == folder.parent else self._above(folder.parent, is_own=False)
+
+
+def _read_record(path: Path) -> bytes:
+    return read_path(str(path), _RECORD_BYTES_MAX) if path.is_file() else b""
 
 
 def has_unknown_start(training: Mapping[str, str]) -> bool:

@@ -189,6 +189,8 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
             node.submit([image(2)], key=SUBMITTER)
     for way in WAYS:
         said(way.format("run/honest"))
+    said("generate --count 1 --out built-in")
+    said(WAYS[0].format(shutil.make_archive("made/built-in", "zip", "built-in")))
 
 
 @pytest.mark.parametrize("attached", ["faces", "generator"])
