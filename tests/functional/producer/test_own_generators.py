@@ -9,7 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import DisclosureRefusedError, NodeClient
-from facechain.media.built_in_generators import GENERATORS
+from facechain.media.built_in_generators import GENERATORS, PORTRAITS
 from support.chain import SUBMITTER
 from support.commands import joined
 from support.faces import made_faces, write_folder
@@ -193,7 +193,7 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
     said(WAYS[0].format(shutil.make_archive("made/built-in", "zip", "built-in")))
 
 
-@pytest.mark.parametrize("attached", ["faces", "generator"])
+@pytest.mark.parametrize("attached", ["faces", "generator", "onnx"])
 def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
     said(TRAIN)
     write_tree("set", {"faces/1.png": image(1), "masks/1.png": image(2)})
@@ -205,8 +205,10 @@ def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
     write_tree("set", {"faces/2.png": image(3)})
     if attached == "faces":
         said("generate --generator run --count 1 --out set/raw")
-    else:
+    elif attached == "generator":
         shutil.copy("run/generator.safetensors", "set/raw.bin")
+    else:  # another producer's name gives the file another hash
+        Path("set/raw.onnx").write_bytes(PORTRAITS.file.read_bytes() + b"\x12\x01x")
     assert "set/raw" in said(submit, 5)
     said(f"{submit} --no-objects")
     assert "--disclose unfiltered" in said("submit --batch set --upload-only --key sam --yes", 5)
