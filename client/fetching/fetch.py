@@ -49,7 +49,7 @@ from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.dataset.registration_file import read_registration
-from facechain.media.dataset.table import read_metadata
+from facechain.media.dataset.table import image_stem, read_metadata
 from facechain.media.dataset.title import title_of
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_PROOF
@@ -371,13 +371,14 @@ async def _fill(
         def texts_for(names: Mapping[str, str]) -> FetchedTexts:
             rows = list(read_metadata(folder))
             texts = fetched_texts(saved, names, link, published=authors.labels, earlier_rows=rows)
-            if rows and loses_labels(
-                rows,
-                map(json.loads, texts.files[METADATA_FILE].splitlines()),
-                {image.stem for image in images},
-                files.earlier,
-            ):
-                changes.save(METADATA_FILE)
+            table, removed = texts.files[METADATA_FILE], gone.keys() - names.keys()
+            absent = {image.stem for image in images}.difference(names, removed)
+            if dropped := absent.intersection(map(image_stem, rows)):
+                # These rows return with their images, but without what the reader has put into them.
+                later = {stem: f"{stem}.png" for stem in dropped}
+                table += fetched_texts(saved, later, link, published=authors.labels).files[METADATA_FILE]
+            if rows and loses_labels(rows, map(json.loads, table.splitlines()), removed, files.earlier):
+                changes.save_table(rows, removed)
             return texts
 
         def describe() -> tuple[FetchedTexts, list[str]]:

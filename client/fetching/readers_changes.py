@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import count
 from pathlib import Path
 
-from facechain.media.dataset.layout import IMAGES
-from facechain.media.dataset.table import FILE_NAME, image_stem
+from facechain.media.dataset.layout import IMAGES, METADATA_FILE
+from facechain.media.dataset.table import FILE_NAME, encode_rows, image_stem
 from facechain.media.files.image_finder import join_names
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.cut_short import is_cut_short
@@ -36,6 +36,17 @@ class ReadersChanges:
         data = path.read_bytes()
         if data == registered or not data.strip(b"\0") or is_cut_short(data, registered):
             return
+        self._keep(name, data)
+
+    def save_table(self, rows: Collection[Row], removed: Collection[str]) -> None:
+        """Copy the table, which has these `rows`, without those of the `removed` images."""
+        kept = [row for row in rows if image_stem(row) not in removed]
+        if len(kept) == len(rows):
+            self.save(METADATA_FILE)
+        elif kept:
+            self._keep(METADATA_FILE, b"".join(encode_rows(kept)))
+
+    def _keep(self, name: str, data: bytes) -> None:
         first = self.folder / name
         copies = (first.with_stem(f"{first.stem}-{number}") if number > 1 else first for number in count(1))
         copy = next(item for item in copies if not os.path.lexists(item) or _has(item, data))
@@ -55,11 +66,11 @@ class ReadersChanges:
 
 
 def loses_labels(
-    earlier: Collection[Row], later: Iterable[Row], stems: Collection[str], present: Collection[str]
+    earlier: Collection[Row], later: Iterable[Row], removed: Collection[str], present: Collection[str]
 ) -> bool:
     """Return whether a new table undoes a reader's changes to the earlier one.
 
-    It does if it changes a cell, drops a row that is not about the batch's `stems`, or adds a row for one of the images
+    It does if it changes a cell, drops a row that is not about a `removed` image, or adds a row for one of the images
     that were already `present`.
     """
     by_name = {_name_of(row): row for row in later}
@@ -67,7 +78,7 @@ def loses_labels(
         return True
     for row in earlier:
         if (new := by_name.get(_name_of(row))) is None:
-            if image_stem(row) not in stems:
+            if image_stem(row) not in removed:
                 return True
         elif any(new.get(name) != value for name, value in row.items() if name != FILE_NAME):
             return True

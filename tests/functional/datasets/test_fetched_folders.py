@@ -123,6 +123,21 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(image_
 
 
 @pytest.mark.parametrize(
+    "labelled, is_saved", [((), False), ((1,), False), ((0, 1), False), ((0, 1, 2), True)]
+)
+def test_readers_labels_of_an_image_that_is_not_restored_are_saved(image_node, client, labelled, is_saved):
+    (batch,) = register(image_node, BATCH, 3).parts
+    client.fetch(batch, FACES)
+    rows = [row | {"mine": 1} if at in labelled else row for at, row in enumerate(read_metadata(FACES))]
+    write_metadata(FACES, rows)
+    put(image_node, Retract(target=batch, record=1, reason="wrong"))
+    (FACES / "images/00000002.png").unlink()
+    client.fetch(batch, FACES, count=1)
+    assert list(read_metadata(FACES)) == rows[:1]
+    assert list(read_metadata(Path(f"{FACES}-changes"))) == ([rows[0], rows[2]] if is_saved else [])
+
+
+@pytest.mark.parametrize(
     "name,edit",
     [
         ("croissant.json", lambda _: '{"name": "Ours"}'),
