@@ -130,8 +130,10 @@ async def likely_mistakes(
     is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
     if is_advised or len(folder.image_groups) <= 1:
         return found
-    if request.attach or request.register:
+    if request.register:
         return [*await in_thread(_names_found_elsewhere, folder, request.register), *found]
+    if request.attach and not await in_thread(_has_new_group, folder, request.earlier):
+        return found
     return [await in_thread(_unlike_groups, folder), *found]
 
 
@@ -189,6 +191,20 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
         warning="the folder contains dissimilar groups of images, all of which are registered as AI-generated: "
         f"{_described(folder.image_groups)}. {step}"
     )
+
+
+def _has_new_group(folder: BatchFolder, earlier: EarlierVersion | None) -> bool:
+    """Return whether a new version has a group of images of which the earlier one registered none.
+
+    Its author relies on inherited attachments, so an `--attach` does not show that the other groups were chosen.
+    """
+    if earlier is None or earlier.files is None:
+        return False
+    registered = {file.path: file.digest for file in earlier.files.lines() if file.is_image}
+    hashes = set(registered.values())
+    named = zip(folder.names, folder.records.file_hashes(), strict=True)
+    known = {name for name, digest in named if name in registered or digest in hashes}
+    return any(known.isdisjoint(group.paths) for group in folder.image_groups)
 
 
 def few_faces_mistakes(verdict: GeneratorVerdict) -> list[LikelyMistake]:
@@ -314,7 +330,7 @@ async def _version_mistakes(
     if folder.file_list is None:
         return found
     with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
-        if earlier.recorded_list and earlier.files is None and not (request.attach or request.register):
+        if earlier.recorded_list and earlier.files is None and not request.register:
             found += await _perhaps_attached(client, folder, earlier.first_part)
         if warning := await still_claimed(client, earlier.first_part, folder, draft, request.node_options):
             found.append(LikelyMistake(warning=warning, is_asked_about=False))
@@ -332,7 +348,7 @@ async def _perhaps_attached(client: NodeApi, folder: BatchFolder, first_part: by
         return []
     warning = (
         "the earlier version's file list is gone, so it may have attached these images, which this one registers "
-        f"as AI-generated: {_described(groups)}. Choose the images with --register or --attach"
+        f"as AI-generated: {_described(groups)}. Choose the images with --register"
     )
     return [LikelyMistake(warning=warning)]
 

@@ -56,6 +56,17 @@ def test_stated_options_take_precedence(first, capsys):
     assert second["images"] == 1
 
 
+def test_attaching_one_image_does_not_waive_the_question_about_a_new_group(capsys):
+    write_tree("ours", {"img/fake_1.png": image(1), "img/fake_2.jpg": image(2), "img/real_1.png": image(3)})
+    version = (*PUBLISH, "--replaces", output(capsys, *PUBLISH, "--attach", "real_*")["link"])
+    write_tree("ours", {"img/fake_3.png": image(4), "teaser.png": image(5)})
+    assert output(capsys, *version, "--attach", "teaser.png", "--dry-run")["likely_mistakes"] == []
+    write_tree("ours", {"img/real_2.png": image(6)})
+    assert run([*version, "--attach", "teaser.png"]) == 5
+    assert "img/real_2.png (1)" in " ".join(capsys.readouterr().err.split())
+    assert output(capsys, *version, "--attach", "teaser.png", "--attach", "real_*")["images"] == 3
+
+
 def test_published_folder_is_not_replaced_by_plain_images(first, capsys):
     code, error = failure(capsys, *PLAIN, "--replaces", first, "--yes")
     assert code == 5
@@ -75,8 +86,9 @@ def test_images_of_an_unchanged_shard_stay_attached(capsys):
 def test_version_without_the_earlier_file_list_needs_a_choice(first, capsys, data_dir):
     output(capsys, "erase", first, "--attachments", *SIGNED)
     shutil.rmtree(data_dir / "outbox")
-    assert run([*PUBLISH, "--replaces", first]) == 5
-    assert "may have attached these images" in capsys.readouterr().err
+    for options in ((), ("--attach", "logo.png")):
+        assert run([*PUBLISH, "--replaces", first, *options]) == 5
+        assert "may have attached these images" in capsys.readouterr().err
     assert output(capsys, *PUBLISH, "--replaces", first, "--register", "fake")["images"] == 2
 
 
