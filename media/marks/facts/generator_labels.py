@@ -98,8 +98,15 @@ They are tried in order. Fooocus comes first, because it can also write metadata
 AUTOMATIC1111.
 """
 
-_PROMPT_KEYS: Final = frozenset({"parameters", "prompt", "workflow", "postprocessing", "extras"})
-"""PNG keywords that are assumed to hold a prompt or settings even if their text identifies no generator."""
+_PROMPT_KEYS: Final = re.compile(
+    r"parameters|workflow|postprocessing|extras|(?:(?:positive|negative)[ _-]?)?prompt|(?:\w+:)?AIPromptInformation",
+    re.IGNORECASE,
+)
+"""PNG keywords and XMP properties that are assumed to hold a prompt or settings, whichever generator wrote them."""
+_PROMPT_IN_SETTINGS: Final = re.compile(
+    r"""prompt\\{,3}["']\s*+:\s*+(?:\[\s*+)?(\\{,3}["'])\s*+(?!\1)""", re.IGNORECASE
+)
+"""Matches a key such as `prompt` or `negative_prompt` with a text, in JSON, nested JSON or a Python dictionary."""
 
 _NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescription", "usercomment"})
 
@@ -136,8 +143,9 @@ def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
     """
     if any(field.matches(key, text) and field.has_prompt for field in _FIELDS):
         return True
-    is_novelai = NOVELAI in tools and key.lower() in _NOVELAI_PROMPT_KEYS and tool_of(key, text) != AIGC
-    return is_novelai or key.lower() in _PROMPT_KEYS
+    if _PROMPT_KEYS.fullmatch(key) or ("{" in text and _PROMPT_IN_SETTINGS.search(text)):
+        return True
+    return NOVELAI in tools and key.lower() in _NOVELAI_PROMPT_KEYS and tool_of(key, text) != AIGC
 
 
 def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:

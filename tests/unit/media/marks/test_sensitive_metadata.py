@@ -1,5 +1,7 @@
 """Private metadata is found in each of its places, and what is meant to be public is not reported."""
 
+import json
+
 import pytest
 from PIL import Image, ImageOps
 
@@ -10,9 +12,12 @@ from facechain.media.marks.facts.sensitive_metadata import (
     PREVIEWS,
     PROMPTS,
     find_disclosures,
+    find_file_disclosures,
 )
+from facechain.media.marks.prompt_removal import PromptRemoval
 from facechain.media.marks.xmp_writer import put_packet
 from facechain.media.reencoding.edit_helpers import encoded
+from support.metadata import packet, saved
 from support.private_metadata import WITH_CREDIT, with_metadata
 
 SCENE = Image.merge("RGB", [Image.linear_gradient("L").rotate(angle) for angle in (0, 90, 180)]).resize(
@@ -68,3 +73,41 @@ def test_private_metadata_is_found(what, data):
 )
 def test_harmless_metadata_is_not_reported(data):
     assert find_disclosures(data) == ()
+
+
+def settings(prompt):
+    return {"prompt": prompt, "negative_prompt": None, "steps": 4, "seed": 1}
+
+
+def with_comment(comment):
+    return with_metadata({0x8769: {0x9286: comment.encode()}})
+
+
+PROMPT_PLACES = {
+    "IPTC element": lambda text: with_xmp(f"<i:AIPromptInformation>{text}</i:AIPromptInformation>"),
+    "IPTC attribute": lambda text: saved("JPEG", xmp=packet("", f'i:AIPromptInformation="{text}"')),
+    "JSON in EXIF": lambda text: with_comment("ASCII\0\0\0" + json.dumps(settings(text))),
+    "Python in EXIF": lambda text: with_comment(str(settings(text))),
+    "JSON in PNG text": lambda text: with_metadata(mflux=json.dumps(settings(text))),
+    "JSON in JSON": lambda text: with_metadata(Comment=json.dumps({"job": json.dumps(settings(text))})),
+    "positive keyword": lambda text: with_metadata(positive_prompt=text),
+    "negative keyword": lambda text: with_metadata(negative_prompt=text),
+}
+
+
+@pytest.mark.parametrize("prompt", ["a cat", "猫"])
+@pytest.mark.parametrize("place", PROMPT_PLACES)
+def test_prompt_of_any_tool_is_found_and_can_be_removed(place, prompt):
+    data = PROMPT_PLACES[place](prompt)
+    assert find_disclosures(data) == (PROMPTS,)
+    assert find_disclosures(PromptRemoval(data).remove().data) == ()
+
+
+@pytest.mark.parametrize("place", PROMPT_PLACES)
+def test_empty_prompt_is_not_reported(place):
+    assert find_disclosures(PROMPT_PLACES[place]("")) == ()
+
+
+@pytest.mark.parametrize("name, found", [("AIPromptInformation", (PROMPTS,)), ("AIPromptWriterName", ())])
+def test_prompt_is_found_in_a_sidecar(name, found):
+    assert find_file_disclosures("a.xmp", packet(f"<i:{name}>Ann</i:{name}>")) == found
