@@ -31,6 +31,7 @@ from facechain.client.base.errors import (
     RefusedError,
     UsageError,
 )
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import has_declared_origin
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.exit_codes import advice_of
@@ -139,8 +140,11 @@ class Regenerator:
         if audit.judgement is None:
             return audit
         if audit.image is None and _is_decided_by_another_file(audit.judgement, audit.digest):
+            why = "only a file's hash was given, and another file decides its result"
+            if audit.result is not Result.VERIFIED:
+                return audit.with_reproduction(not_tried(why))
             return audit.with_reproduction(
-                not_tried("only a file's hash was given, and another file decides its result")
+                self._cannot(CheckFailedError(why, advice="audit the file itself"))
             )
         return audit.with_reproduction(
             await self.check(

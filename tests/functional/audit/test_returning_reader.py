@@ -342,6 +342,20 @@ def test_hash_of_a_file_gets_the_answer_of_the_file(lab, command):
         assert '"result": "verified"' not in text
 
 
+def test_hash_that_another_file_decides_does_not_pass_with_regenerate(lab, command):
+    Image.open("old.png").save("same.webp", lossless=True)
+    same = describe(Path("same.webp").read_bytes())
+    lab.put(SUBMITTER, *picture_batch([same]))
+    with NodeClient(lab.url) as node:
+        later = node.look_up(OLD.data)[1].batch
+    lab.put(SUBMITTER, withdraw(Target(statement=later)))
+    assert command(lab, f"audit {same.file_hash.hex()}")[0] == 0
+    for more in ("", same.file_hash.hex()):
+        code, text = command(lab, f"audit {same.file_hash.hex()} {more} --regenerate")
+        assert code == 8, text
+        assert "another file decides" in text
+
+
 def test_headers_count_only_with_a_named_network(lab, reader, command):
     proof = reader.proof(lab, OLD)
     assert command(lab, "headers sync --out chain.fcheaders")[0] == 0
