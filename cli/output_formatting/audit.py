@@ -57,6 +57,10 @@ _AUDIT_THE_FILE: Final = Step(
 _OTHER_IMAGE: Final = (
     "Its pixels differ: it is a different image, or an altered copy such as a JPEG or a web page preview."
 )
+_OTHER_HASH: Final = (
+    "The proof is about a different image, or about another file with the same pixels. "
+    "A file's SHA-256 cannot show which."
+)
 _NOT_ITS_MODEL: Final = Step("do not treat this image as synthetic, and tell the network's operator")
 
 
@@ -166,13 +170,21 @@ def audit_answer(
     return explain_other_network(answer, networks, trust_option=trust_option)
 
 
-def other_image_answer(verdict: Verdict, detect: Command) -> Answer | None:
+def other_image_answer(verdict: Verdict, detect: Command, *, is_hash: bool) -> Answer | None:
     """Return the answer for a proof file that is about other pixels than the user's image, and else None.
 
-    `detect` is the command that looks that image up.
+    `detect` is the command that looks that image up. `is_hash` means that the user gave only a hash.
     """
     if verdict.failure is None or verdict.failure.name != "pixels":
         return None
+    if is_hash:
+        return Answer(
+            result=Result.FAILED,
+            headline="This hash is not in the proof.",
+            notes=[_OTHER_HASH],
+            step=Step("verify the image file, or its pixel hash"),
+            details=verdict_lines(verdict),
+        )
     return Answer(
         result=Result.FAILED,
         headline="This is not the image that the proof is about.",

@@ -142,10 +142,17 @@ class AuditRun:
         """Write the file of `--proof`, if that option was given. `subject` is the path or hash that it is about."""
         if self.proof is None:
             return
+        from facechain.client.auditing.image.audit import Audit
+
         is_written = write_proof(
             found, self.proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
         )
-        if is_written and subject is not None and found.lacks_blocks:
+        if not is_written or subject is None:
+            return
+        if isinstance(found, Audit) and found.is_decided_by_another_file and found.provenance is not None:
+            step = self.commands.verify_with(Path(found.provenance.record.pixel_hash.hex()), self.proof)
+            say(f"note: the proof is about another file with the same pixels; to check it, {step}")
+        elif found.lacks_blocks:
             say(
                 f"note: to check the proof as of its own date, {self.commands.verify_with(Path(subject), self.proof)}"
             )

@@ -310,7 +310,8 @@ def _verify_image(
         answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
     # A bare hash that does not fit a proof of absence may be the SHA-256 of the very image that the proof is about.
     if isinstance(result, Audit) or isinstance(subject, Path):
-        answer = other_image_answer(verdict, commands.detect(str(image))) or answer
+        is_hash = isinstance(subject, str)
+        answer = other_image_answer(verdict, commands.detect(str(image)), is_hash=is_hash) or answer
     answer.emit(content, as_json=as_json, verbose=verbose)
     return answer.exit_code
 

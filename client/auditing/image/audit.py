@@ -168,6 +168,13 @@ class Audit:
         return self.image is not None and self.image.is_file
 
     @property
+    def is_decided_by_another_file(self) -> bool:
+        """Whether a file's hash was audited, and `provenance` is that of another file with the same pixels."""
+        if self.image is not None or (provenance := self.provenance) is None:
+            return False
+        return self.digest not in {provenance.record.pixel_hash, provenance.record.file_hash}
+
+    @property
     def is_copy(self) -> bool:
         """Whether the `claims` refer to a registered image that this one matches, and not to this image itself."""
         return self.lookup is not None and self.lookup.match is not None
@@ -335,7 +342,10 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     claim = found.primary
     if claim is None or claim.provenance is None:
         return None
-    linked = await client.linked_evidence(claim.provenance.record.pixel_hash, found.claims.index(claim))
+    record = claim.provenance.record
+    is_by_file = claim.judged is not None and not claim.judged.is_of_the_pixels
+    digest = record.file_hash if is_by_file else record.pixel_hash  # the hash whose claims were listed
+    linked = await client.linked_evidence(digest, found.claims.index(claim))
     again = await in_thread(
         check_proof, linked, lambda record: Subject(pixel_hash=record.pixel_hash), claim.provenance.network_id
     )

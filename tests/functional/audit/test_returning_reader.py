@@ -356,6 +356,32 @@ def test_hash_that_another_file_decides_does_not_pass_with_regenerate(lab, comma
         assert "another file decides" in text
 
 
+def test_proof_of_a_hash_that_another_file_decides_is_explained(lab, command, capsys):
+    Image.open("old.png").save("same.webp", lossless=True)
+    same = describe(Path("same.webp").read_bytes())
+    lab.put(SUBMITTER, *picture_batch([same]))
+    with NodeClient(lab.url) as node:
+        oldest = node.look_up(OLD.data)[0].batch
+    lab.put(SUBMITTER, withdraw(Target(statement=oldest, record=0)))
+    lab.finalize()
+    code, text = command(lab, f"audit {same.file_hash.hex()} --proof p")
+    assert code == 7
+    assert run(shlex.split(re.search(r"`facechain (verify .*?)`", text)[1])) == 7
+    assert run(["verify", "same.webp", "p", "--network", NETWORK]) == 7
+    capsys.readouterr()
+    assert run(["verify", same.file_hash.hex(), "p", "--network", NETWORK]) == 2
+    assert "another file with the same pixels" in " ".join(capsys.readouterr().out.split())
+
+
+def test_proof_of_a_hash_is_about_that_file_if_its_batch_has_the_pixels_twice(lab, command):
+    Image.open("unknown.png").save("same.webp", lossless=True)
+    same = describe(Path("same.webp").read_bytes())
+    lab.put(SUBMITTER, *picture_batch([UNKNOWN, same]))
+    lab.finalize()
+    assert command(lab, f"audit {same.file_hash.hex()} --proof p")[0] == 0
+    assert verify_proof(same.file_hash.hex(), Path("p"), network=NETWORK).result is Result.VERIFIED
+
+
 def test_headers_count_only_with_a_named_network(lab, reader, command):
     proof = reader.proof(lab, OLD)
     assert command(lab, "headers sync --out chain.fcheaders")[0] == 0
