@@ -1,8 +1,8 @@
-"""Parses and builds the chunks of PNG and WebP files, the segments of JPEG and the boxes of AVIF and HEIC.
+"""Parses and builds the chunks of PNG and WebP files, the segments of JPEG, the blocks of GIF and the boxes of AVIF and HEIC.
 
 The parsers are lazy, copy nothing, decode no pixels and verify no checksums. A truncated chunk is yielded
 with the content that is there. Each parser raises DecodeError after `CHUNKS_MAX` chunks.
-Sources: PNG third edition, section 5; RFC 9649, section 2.3; ITU-T T.81, annex B; ISO/IEC 14496-12, section
+Sources: PNG third edition, section 5; RFC 9649, section 2.3; ITU-T T.81, annex B; GIF89a; ISO/IEC 14496-12, section
 4.2.
 """
 
@@ -33,6 +33,12 @@ COMMENT: Final = b"\xfe"
 START_OF_SCAN: Final = b"\xda"
 END_OF_IMAGE: Final = b"\xd9"
 
+GIF_IMAGE: Final = b"\x2c"
+GIF_COMMENT: Final = b"\x21\xfe"
+GIF_END: Final = b";"
+
+_GIF_EXTENSION: Final = b"\x21"
+_GIF_PIECE_BYTES_MAX: Final = 255
 _WITHOUT_LENGTH: Final = frozenset({b"\x01", b"\xd8", END_OF_IMAGE})
 _MARKER: Final = re.compile(rb"\xff[^\x00\xd0-\xd7\xff]")
 """Finds the two-byte marker that starts the next segment of a JPEG file.
@@ -45,7 +51,7 @@ class Chunk(NamedTuple):
     """One chunk, segment or box of an image file. `data[start:end]` includes its header, checksum and padding."""
 
     name: bytes
-    """The four-letter chunk type, or the second byte of a JPEG marker."""
+    """The four-letter chunk type, the second byte of a JPEG marker, or the one or two bytes that start a GIF block."""
     start: int
     end: int
     """The offset just past the chunk. It exceeds the file's length if the file is truncated."""
@@ -103,6 +109,50 @@ def jpeg_segments(data: bytes) -> Iterator[Chunk]:
         yield Chunk(name, start, at, view[start + 4 : at])
         if name == END_OF_IMAGE:
             return
+
+
+def gif_blocks(data: bytes) -> Iterator[Chunk]:
+    """Yield the frames and extensions of a GIF, up to and including its end marker.
+
+    A block's content is a series of pieces, each of which starts with its length. `gif_content` joins them.
+    """
+    view, at = memoryview(data), 13 + _gif_palette_bytes(data[10:11])
+    for _ in _bounded("GIF blocks"):
+        start = at
+        if data.startswith(_GIF_EXTENSION, at):
+            name, first = data[at : at + 2], at + 2
+        elif data.startswith(GIF_IMAGE, at):
+            name, first = GIF_IMAGE, at + 11 + _gif_palette_bytes(data[at + 9 : at + 10])
+        else:
+            break
+        at = first
+        while at < len(data) and data[at]:
+            at += 1 + data[at]
+        at += 1
+        yield Chunk(name, start, at, view[first : at - 1])
+    if data.startswith(GIF_END, at):
+        yield Chunk(GIF_END, at, at + 1, view[:0])
+
+
+def gif_content(block: Chunk) -> bytes:
+    """Return the content of a GIF block without the lengths of its pieces."""
+    content, at = bytearray(), 0
+    while at < len(block.content):
+        start, at = at + 1, at + 1 + block.content[at]
+        content += block.content[start:at]
+    return bytes(content)
+
+
+def gif_comment(text: bytes) -> bytes:
+    """Wrap a text in a GIF's comment extension."""
+    pieces = (text[at : at + _GIF_PIECE_BYTES_MAX] for at in range(0, len(text), _GIF_PIECE_BYTES_MAX))
+    return GIF_COMMENT + b"".join(bytes([len(piece)]) + piece for piece in pieces) + b"\0"
+
+
+def _gif_palette_bytes(flags: bytes) -> int:
+    """Return the size of the palette that follows a GIF's header or an image descriptor with these flags."""
+    value = int.from_bytes(flags)
+    return 3 << ((value & 7) + 1) if value & 0x80 else 0
 
 
 def media_boxes(data: bytes, start: int = 0) -> Iterator[Chunk]:

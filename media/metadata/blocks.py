@@ -64,7 +64,7 @@ class MetadataKind(Enum):
     EXIF = auto()
     """EXIF, which is a TIFF structure. A whole TIFF file counts as its own EXIF block."""
     TEXT = auto()
-    """A text chunk of a PNG, or a comment of a JPEG."""
+    """A text chunk of a PNG, or a comment of a JPEG or GIF."""
 
 
 class Splice(NamedTuple):
@@ -87,7 +87,7 @@ class MetadataBlock:
     New EXIF content must have the same length as the old.
     """
     key: str = ""
-    """The keyword of a PNG text chunk, or `Comment` for a JPEG comment."""
+    """The keyword of a PNG text chunk, or `Comment` for a JPEG or GIF comment."""
     is_complete: bool = True
     """False if `content` is truncated, because the block is damaged or decompresses beyond the limit."""
     is_extension: bool = False
@@ -348,13 +348,16 @@ def _replace_item(data: bytes, item: HeifItem, head: bytes, content: bytes) -> l
 
 
 def _in_gif(data: bytes) -> Iterator[MetadataBlock]:
-    """Yield the XMP in a GIF's application extension. It is stored raw, before a trailer that starts 01 FF FE."""
+    """Yield a GIF's XMP and comments. The XMP is stored raw, before a trailer that starts 01 FF FE."""
     start = data.find(GIF_XMP) + len(GIF_XMP)
     end = data.find(b"\x01\xff\xfe", start)
     if len(GIF_XMP) <= start <= end:
         yield MetadataBlock(
             kind=MetadataKind.XMP, content=data[start:end], replace=lambda new: [Splice(start, end, new)]
         )
+    for block in chunks.gif_blocks(data):
+        if block.name == chunks.GIF_COMMENT:
+            yield _block(MetadataKind.TEXT, block, chunks.gif_content(block), chunks.gif_comment, "Comment")
 
 
 def _in_bmp(data: bytes) -> Iterator[MetadataBlock]:

@@ -3,7 +3,7 @@
 These are private PNG and WebP chunks, the application segments of JPEG, GIF extensions, and bytes after the end of
 the image. Of a JPEG's IPTC record, only the author and the copyright notice are kept.
 
-Sources: as in `formats.chunks`; GIF89a; IPTC's Information Interchange Model 4.2.
+Sources: as in `formats.chunks`; IPTC's Information Interchange Model 4.2.
 """
 
 from __future__ import annotations
@@ -38,10 +38,9 @@ _IPTC_RESOURCE: Final = re.compile(rb"8BIM\x04\x04\0\0.{4}", re.DOTALL)
 _IPTC_KEPT: Final = (b"\x01\x5a", b"\x02\x00", b"\x02\x50", b"\x02\x6e", b"\x02\x74")
 """The IPTC fields for the character set, the version, the author, the credit line and the copyright notice."""
 
-_GIF_EXTENSION: Final = b"\x21"
-_GIF_IMAGE: Final = b"\x2c"
 _GIF_KEPT: Final = (
-    _GIF_IMAGE,
+    chunks.GIF_IMAGE,
+    chunks.GIF_END,
     b"\x21\xf9",
     *(b"\x21\xff\x0b" + name for name in (b"NETSCAPE", b"ANIMEXTS", b"ICCRGBG1", b"XMP Data", b"C2PA_GIF")),
 )
@@ -105,20 +104,8 @@ def _iptc_rights(content: bytes) -> bytes:
 
 
 def _in_gif(data: bytes) -> Iterator[Splice]:
-    at = 13 + _gif_palette_bytes(data[10:11])
-    while data.startswith((_GIF_EXTENSION, _GIF_IMAGE), at):
-        start = at
-        at += 2 if data.startswith(_GIF_EXTENSION, at) else 11 + _gif_palette_bytes(data[at + 9 : at + 10])
-        while at < len(data) and data[at]:
-            at += 1 + data[at]
-        at += 1
-        if not data.startswith(_GIF_KEPT, start):
-            yield Splice(start, at, b"")
-    if data.startswith(b";", at) and at + 1 < len(data):
-        yield Splice(at + 1, len(data), b"")
-
-
-def _gif_palette_bytes(flags: bytes) -> int:
-    """Return the size of the palette that follows a GIF's header or an image descriptor with these flags."""
-    value = int.from_bytes(flags)
-    return 3 << ((value & 7) + 1) if value & 0x80 else 0
+    for block in chunks.gif_blocks(data):
+        if not data.startswith(_GIF_KEPT, block.start):
+            yield Splice(block.start, block.end, b"")
+        elif block.name == chunks.GIF_END and block.end < len(data):
+            yield Splice(block.end, len(data), b"")

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from facechain.media.formats.identification import JPEG, format_of
+from facechain.media.formats.identification import GIF, JPEG, Format, format_of
 from facechain.media.metadata.blocks import MetadataKind, find_blocks
 from facechain.media.metadata.exif import exif_texts
 from facechain.media.metadata.xmp import read_property
@@ -37,6 +37,7 @@ AIGC: Final = "AIGC label (GB 45438)"
 
 EXIF_FIELDS_MAX: Final = 1000
 
+_TEXT_PLACES: Final[Mapping[Format | None, str]] = {JPEG: "JPEG comment", GIF: "GIF comment"}
 _COMMENTS: Final = ("parameters", "usercomment", "comment", "imagedescription", "xpcomment")
 _COMFY_TAGS: Final = ("make", "model", "imagedescription", "documentname", "usercomment", "copyright")
 _GRAPH: Final = r'"class_type\\?"\s*:|"last_node_id\\?"\s*:'
@@ -175,7 +176,7 @@ def _is_from_grok(exif: Mapping[str, str]) -> bool:
 
 def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
     """Yield (location, key, text) for each text or XMP field that may identify a generator."""
-    text_place = "JPEG comment" if format_of(data) is JPEG else "PNG text"
+    text_place = _TEXT_PLACES.get(format_of(data), "PNG text")
     for block in find_blocks(data):
         if block.kind is MetadataKind.TEXT:
             yield text_place, block.key, block.content.decode(errors="replace")

@@ -69,7 +69,14 @@ def test_private_metadata_is_found(what, data):
         with_preview(SCENE.resize((160, 120)).rotate(90, expand=True)),
         with_preview(ImageOps.pad(SCENE, (160, 160))),
     ],
-    ids=["credit", "empty fields", "web site", "thumbnail", "turned thumbnail", "thumbnail with bars"],
+    ids=[
+        "credit",
+        "empty fields",
+        "web site",
+        "thumbnail",
+        "turned thumbnail",
+        "thumbnail with bars",
+    ],
 )
 def test_harmless_metadata_is_not_reported(data):
     assert find_disclosures(data) == ()
@@ -90,6 +97,7 @@ PROMPT_PLACES = {
     "Python in EXIF": lambda text: with_comment(str(settings(text))),
     "JSON in PNG text": lambda text: with_metadata(mflux=json.dumps(settings(text))),
     "JSON in JSON": lambda text: with_metadata(Comment=json.dumps({"job": json.dumps(settings(text))})),
+    "GIF comment": lambda text: saved("GIF", comment=text and f"{text * 200}\nSteps: 20, Sampler: Euler a"),
     "positive keyword": lambda text: with_metadata(positive_prompt=text),
     "negative keyword": lambda text: with_metadata(negative_prompt=text),
 }

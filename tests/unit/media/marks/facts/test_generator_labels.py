@@ -102,6 +102,7 @@ LABELLED = {
     "JPEG comment in EXIF": (exif(comment=unicode(SETTINGS)), AUTOMATIC1111),
     "WebP comment in EXIF": (exif("WEBP", comment=unicode(SETTINGS)), AUTOMATIC1111),
     "JPEG comment": (picture("JPEG", comment=SETTINGS), AUTOMATIC1111),
+    "GIF comment": (picture("GIF", comment=SETTINGS), AUTOMATIC1111),
     "graph": (png(prompt=GRAPH), COMFYUI),
     "workflow": (png(workflow=WORKFLOW), COMFYUI),
     "ComfyUI WebP": (exif("WEBP", Model=f"prompt:{GRAPH}"), COMFYUI),
