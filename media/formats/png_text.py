@@ -50,16 +50,17 @@ class PngText:
         keyword = self.keyword.lower()
         return keyword.removeprefix(RAW_PROFILE) if keyword.startswith(RAW_PROFILE) else None
 
-    def profile(self) -> bytes:
-        """Return the binary metadata that ImageMagick stored in this text chunk as hex digits; empty if it is damaged.
 
-        The digits follow one line with the metadata's name and one with its length.
-        """
-        digits = self.value[1:].split(b"\n", 2)[-1].translate(None, b" \t\r\n\0")
-        try:
-            return bytes.fromhex(digits.decode("ascii"))
-        except ValueError:
-            return b""
+def decode_profile(value: bytes) -> bytes:
+    """Return the binary metadata that ImageMagick stored in a text chunk as hex digits; empty if it is damaged.
+
+    The digits follow one line with the metadata's name and one with its length.
+    """
+    digits = value[1:].split(b"\n", 2)[-1].translate(None, b" \t\r\n\0")
+    try:
+        return bytes.fromhex(digits.decode("ascii"))
+    except ValueError:
+        return b""
 
 
 def png_texts(data: bytes) -> Iterator[PngText]:

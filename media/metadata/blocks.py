@@ -35,7 +35,7 @@ from facechain.media.formats.identification import (
     Format,
     format_of,
 )
-from facechain.media.formats.png_text import PngText, png_texts
+from facechain.media.formats.png_text import PngText, decode_profile, png_texts
 
 from .heif_items import HeifItem, find_items
 from .jpeg_mpf_index import repair_mpf_index
@@ -203,7 +203,7 @@ def _png_text(text: PngText) -> MetadataBlock:
     kind, content, frame = MetadataKind.TEXT, text.value, partial(_text_chunk, text.keyword)
     if text.keyword == PNG_XMP:
         kind, content, frame = MetadataKind.XMP, as_utf8(text.value), partial(png_packet)
-    elif text.profile_type in {"xmp", "exif", "app1"} and (profile := text.profile()):
+    elif text.profile_type in {"xmp", "exif", "app1"} and (profile := decode_profile(text.value)):
         name = JPEG_XMP if profile.startswith(JPEG_XMP) else b""
         frame = partial(_raw_profile, text.keyword, name)
         if text.profile_type != "xmp" and not name:

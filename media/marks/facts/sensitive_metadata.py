@@ -17,6 +17,7 @@ from typing import Final
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.errors import MarkError
 from facechain.media.formats.identification import format_of
+from facechain.media.formats.png_text import RAW_PROFILE, decode_profile
 from facechain.media.marks.manifest_parser import find_store
 from facechain.media.metadata import xmp
 from facechain.media.metadata.blocks import MetadataBlock, MetadataKind, find_blocks
@@ -51,8 +52,12 @@ _IN_XMP: Final = {
     for what, names in _FIELD_NAMES.items()
 }
 """Matches such a property with a value, as an attribute or an element. It may be nested, as in IPTC's locations."""
-_IPTC_RECORD: Final = re.compile(rb"8BIM\x04\x04\0\0.{4}|(?=\x1c\x02\0\0\x02\0[\x02\x04])", re.DOTALL)
+_IPTC_RECORD: Final = re.compile(
+    rb"\A(?=\x1c)|8BIM\x04\x04\0\0.{4}|(?=\x1c\x02\0\0\x02\0[\x02\x04])", re.DOTALL
+)
 _IPTC_FIELDS: Final = {b"\x02\x5c": POSITIONS, b"\x02\x76": CONTACTS}
+_IPTC_PROFILES: Final = (f"{RAW_PROFILE}iptc", f"{RAW_PROFILE}8bim")
+"""The PNG keywords under which ImageMagick keeps a JPEG's IPTC record."""
 _ONLY_SETTINGS: Final = frozenset({"postprocessing", "extras"})
 """The PNG keywords under which AUTOMATIC1111 names an upscaler."""
 _MIDJOURNEY: Final = re.compile(r"\S\s+Job ID: [0-9a-f]{8}-[0-9a-f]{4}-")
@@ -76,6 +81,8 @@ def find_disclosures(data: bytes) -> tuple[str, ...]:
     for block in blocks:
         if block.kind is MetadataKind.XMP:
             found.update(_in_xmp(block.content))
+        elif block.key.lower() in _IPTC_PROFILES:
+            found.update(_in_iptc(decode_profile(block.content)))
         elif _has_position(block):
             found.add(POSITIONS)
     found.update(_in_iptc(data))
@@ -88,15 +95,18 @@ def find_disclosures(data: bytes) -> tuple[str, ...]:
 
 
 def find_file_disclosures(name: str, data: bytes) -> tuple[str, ...]:
-    """Return the private data in an image or an `.xmp` file. Other files, such as tables and texts, have none.
+    """Return the private data in an image or an `.xmp` file. Other files, such as tables and texts, have none."""
+    if format_of(data) is not None:
+        return find_disclosures(data)
+    return private_in_sidecar(data) if is_sidecar(name) else ()
+
+
+def private_in_sidecar(data: bytes) -> tuple[str, ...]:
+    """Return the private data in an `.xmp` file.
 
     XMP may be in UTF-8, UTF-16 or UTF-32, with or without a byte-order mark, and some programs write a legacy encoding.
     All of them spell the markup in ASCII once the zero bytes are dropped.
     """
-    if format_of(data) is not None:
-        return find_disclosures(data)
-    if not is_sidecar(name):
-        return ()
     packet = data.replace(b"\0", b"")
     found = set(_in_xmp(packet))
     if _has_prompt(list(_xmp_texts(packet)), set()):
@@ -115,7 +125,8 @@ def _in_xmp(packet: bytes) -> Iterator[str]:
 
 
 def _in_iptc(data: bytes) -> Iterator[str]:
-    if b"8BIM\x04\x04" not in data and b"\x1c\x02\0\0\x02" not in data:
+    """Search a file, or an IPTC record by itself, for the private fields of IPTC's older standard."""
+    if not (data.startswith(b"\x1c") or b"8BIM\x04\x04" in data or b"\x1c\x02\0\0\x02" in data):
         return
     record = _IPTC_RECORD.search(data)
     at = len(data) if record is None else record.end()

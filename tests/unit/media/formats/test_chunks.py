@@ -8,7 +8,7 @@ from PIL import Image, PngImagePlugin
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.formats import chunks
-from facechain.media.formats.png_text import INFLATED_BYTES_MAX, png_texts
+from facechain.media.formats.png_text import INFLATED_BYTES_MAX, decode_profile, png_texts
 
 
 def saved(form, **options):
@@ -86,4 +86,4 @@ def test_all_text_of_a_file_shares_one_limit():
 def test_a_raw_profile_is_read_from_its_hex_digits():
     chunk = chunks.png_chunk(b"tEXt", b"Raw profile type xmp\0\nxmp\n       3\n6162\n63\n")
     (found,) = png_texts(with_chunks(chunk))
-    assert (found.profile_type, found.profile()) == ("xmp", b"abc")
+    assert (found.profile_type, decode_profile(found.value)) == ("xmp", b"abc")

@@ -17,7 +17,7 @@ from facechain.media.marks.facts.sensitive_metadata import (
 from facechain.media.marks.prompt_removal import PromptRemoval
 from facechain.media.marks.xmp_writer import put_packet
 from facechain.media.reencoding.edit_helpers import encoded
-from support.metadata import packet, saved
+from support.metadata import packet, raw_profile, saved, with_chunks
 from support.private_metadata import WITH_CREDIT, with_metadata
 
 SCENE = Image.merge("RGB", [Image.linear_gradient("L").rotate(angle) for angle in (0, 90, 180)]).resize(
@@ -33,6 +33,13 @@ def with_xmp(markup):
 
 def with_preview(preview):
     return encoded(SCENE, "JPEG") + encoded(preview, "JPEG")
+
+
+def with_iptc_profile(kind, number, start=b""):
+    record = bytes([0x1C, 2, number, 0, 9]) + b"Mill Lane"
+    if kind == "8bim":
+        start = b"8BIM\x04\x04\0\0" + len(record).to_bytes(4)
+    return with_chunks(saved("PNG"), late=raw_profile(kind, start + record))
 
 
 def with_other_face():
@@ -51,6 +58,9 @@ def with_other_face():
         (POSITIONS, with_xmp("<a:Location>4 Mill Lane</a:Location>")),
         (POSITIONS, with_metadata(**{"exif:GPSLatitude": "52/1"})),
         (PROMPTS, with_metadata(Description="a cat --v 6 Job ID: 0a1b2c3d-0000-4000-8000-000000000000")),
+        (POSITIONS, with_iptc_profile("iptc", 92)),
+        (POSITIONS, with_iptc_profile("8bim", 92)),
+        (CONTACTS, with_iptc_profile("iptc", 118, b"\x1c\x01\x5a\0\x03\x1b%G")),
         (PREVIEWS, with_other_face()),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -65,6 +75,7 @@ def test_private_metadata_is_found(what, data):
         WITH_CREDIT,
         with_metadata({0x8769: {0xA431: "0000"}}, prompt="", postprocessing="Postprocess upscale by: 2"),
         with_xmp('<a:CreatorContactInfo a:CiUrlWork="https://example.org" a:CiEmailWork=""/>'),
+        with_iptc_profile("iptc", 116),
         with_preview(SCENE.resize((160, 120))),
         with_preview(SCENE.resize((160, 120)).rotate(90, expand=True)),
         with_preview(ImageOps.pad(SCENE, (160, 160))),
@@ -73,6 +84,7 @@ def test_private_metadata_is_found(what, data):
         "credit",
         "empty fields",
         "web site",
+        "IPTC copyright",
         "thumbnail",
         "turned thumbnail",
         "thumbnail with bars",
