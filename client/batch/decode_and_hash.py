@@ -7,6 +7,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text
 from facechain.media.pixels.frames import is_large
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
@@ -57,7 +58,7 @@ class ImageFacts:
     It comes from the image's C2PA manifest, and is None if the manifest names no such set.
     """
     disclosures: tuple[str, ...] = ()
-    """Descriptions of the kinds of private data found in the image's metadata."""
+    """Descriptions of the kinds of private data found in the image's metadata, or hidden in its pixels."""
     is_composite: bool = False
     """Whether the image's metadata says that it is only partly AI-generated."""
     has_covered_faces: bool = False
@@ -133,6 +134,7 @@ def _facts(file: _File, pixels: Pixels, phash: bytes) -> ImageFacts:
         height=pixels.height,
         size_bytes=len(file.data),
         media_type=pixels.media_type,
+        disclosures=private_in(file.name, file.data, hides_text=True) if has_hidden_text(pixels) else (),
     )
 
 
@@ -147,7 +149,7 @@ def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts
         watermark=examine_watermark(data, pixels, facts.pixel_hash),
         model=read_model(data),
         stand_ins=read_stand_ins(data),
-        disclosures=private_in(facts.name, data),
+        disclosures=facts.disclosures or private_in(facts.name, data),
         is_composite=states_composite(data),
         has_covered_faces=label is OriginLabel.COVERED_FACES or states_covered_faces(data),
         has_replaced_faces=label is OriginLabel.REPLACED_FACES,

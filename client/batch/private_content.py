@@ -15,6 +15,7 @@ from facechain.media.files.file_origin import has_sheet_keyword, origin_of_sourc
 from facechain.media.files.generator_file import trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.formats.identification import format_of
+from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, has_text_in_alpha
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.system.errors import FileRejected
@@ -72,14 +73,19 @@ class PrivateContent:
         return self.crop_folders or tuple(self.files.get(REAL_FACES, ()))
 
 
-def private_in(name: str, data: bytes) -> tuple[str, ...]:
-    """Return the private things that a file's metadata has or announces."""
-    if has_only_pixels(data):
+def private_in(name: str, data: bytes, *, hides_text: bool = False) -> tuple[str, ...]:
+    """Return the private things that a file's metadata has or announces.
+
+    `hides_text` says that a generator has hidden its prompt in the pixels, which are not decoded here.
+    """
+    if has_only_pixels(data) and not hides_text:
         return ()
-    from facechain.media.marks.facts.sensitive_metadata import find_file_disclosures
+    from facechain.media.marks.facts.sensitive_metadata import PROMPTS, find_file_disclosures
     from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 
     found = list(find_file_disclosures(name, data))
+    if hides_text and PROMPTS not in found:
+        found.append(PROMPTS)
     if read_origin_label(data) is OriginLabel.REAL_FACES:
         found.append(REAL_FACES)
     if has_sheet_keyword(data):
@@ -108,12 +114,13 @@ def in_attached_generator(name: str, digest: bytes, file: IO[bytes]) -> PrivateC
 
 def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateContent:
     """Examine a file that is published without being registered. `verdict` is that on the images of its folder."""
-    content = PrivateContent.of([(name, private_in(name, data))])
-    if verdict.may_be_copies and format_of(data) is not None:
-        content = replace(content, unfiltered_attachments=(name,))
-    with suppress(ImageRejected):  # what cannot be decoded was never registered
-        return replace(content, attached_images={pixel_hash(decode_image(data)): name})
-    return content
+    copies = (name,) if verdict.may_be_copies and format_of(data) is not None else ()
+    try:
+        pixels = decode_image(data)
+    except ImageRejected:  # what cannot be decoded was never registered
+        return replace(PrivateContent.of([(name, private_in(name, data))]), unfiltered_attachments=copies)
+    content = PrivateContent.of([(name, private_in(name, data, hides_text=has_hidden_text(pixels)))])
+    return replace(content, attached_images={pixel_hash(pixels): name}, unfiltered_attachments=copies)
 
 
 def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:
@@ -127,7 +134,8 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
                 data, shown = source.read(name), source.describe(name)
                 if (digest := sha256(data)) in images:
                     names.append(name)
-                    found.append(PrivateContent.of([(shown, private_in(name, data))]))
+                    private = private_in(name, data, hides_text=has_text_in_alpha(data))
+                    found.append(PrivateContent.of([(shown, private)]))
                 elif digest in attached:
                     found.append(in_attachment(shown, data, search.of_member(path, name)))
                     found.append(in_attached_generator(shown, digest, io.BytesIO(data)))

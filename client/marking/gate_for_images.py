@@ -21,6 +21,7 @@ from facechain.client.submitting.gate.refusal import DisclosureRefusedError, in_
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
+from facechain.media.marks.facts.prompts_hidden_in_pixels import read_hidden_text
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 
 from .batch_drafts import draft_of_images
@@ -145,7 +146,9 @@ def _private_content(given: Markable, published: bytes | None) -> set[str]:
             "The image is an anonymised photograph, which cannot be marked as AI-generated",
             advice="register it with `submit`, which keeps it private",
         )
-    found = set(() if published is None else private_in(NAME, published))
+    found = set[str]()
+    if published is not None:
+        found.update(private_in(NAME, published, hides_text=read_hidden_text(published) is not None))
     if label is OriginLabel.REAL_FACES:
         found.add(REAL_FACES)
     if has_sheet:

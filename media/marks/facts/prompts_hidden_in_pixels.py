@@ -9,13 +9,11 @@ from __future__ import annotations
 import zlib
 from typing import Final
 
-import numpy as np
-
 from facechain.media.formats.chunks import PNG_START, png_chunk
 from facechain.media.formats.identification import PNG, WEBP, format_of
 from facechain.media.pixels.frames import decoding, open_checked, read_frames
 from facechain.media.pixels.full_depth_frame import RGBA, Frame
-from facechain.media.pixels.pixel_hashing import ImageRejected, is_lossy
+from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, is_lossy
 
 HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
 """The byte strings that start a text hidden in an image's pixels. Those that end in "comp" announce gzip."""
@@ -25,6 +23,36 @@ TEXT_BYTES_MAX: Final = 2**18
 
 _PNG_HEADER: Final = slice(PNG_START + 8, PNG_START + 21)
 """The byte range of a PNG's header (IHDR) content: width, height and five more bytes, the last for interlacing."""
+_PNG_COLOUR_TYPE_AT: Final = PNG_START + 17
+_MEDIA_TYPES: Final = (PNG.media_type, WEBP.media_type)
+_LOWEST_BIT: Final = bytes(value & 1 for value in range(256))
+_START_BITS: Final = bytes(byte >> shift & 1 for byte in b"stealth_" for shift in reversed(range(8)))
+"""The start of all `HIDDEN_NAMES`, with one byte for each bit."""
+_ROWS_COMPARED: Final = 20
+
+
+def has_hidden_text(pixels: Pixels) -> bool:
+    """Return whether a decoded PNG or WebP has a hidden text. An ordinary image costs a look at a few pixels."""
+    if pixels.media_type not in _MEDIA_TYPES:
+        return False
+    for samples, channels in ((pixels.alpha, 1), (pixels.rgb, 3)):
+        step = channels * pixels.width
+        column = samples and samples[: step * _ROWS_COMPARED : step].translate(_LOWEST_BIT)
+        if column and _START_BITS[::channels].startswith(column):
+            import numpy as np
+
+            planes = [pixels.to_array()]
+            if pixels.alpha is not None:
+                planes.append(np.frombuffer(pixels.alpha, np.uint8).reshape(pixels.height, pixels.width))
+            return locate_hidden_text(Frame.of(np.dstack(planes))) is not None
+    return False
+
+
+def has_text_in_alpha(data: bytes) -> bool:
+    """Return whether an image file has a hidden text, without decoding a PNG that has no alpha channel."""
+    if format_of(data) is PNG and not data.startswith(b"\x06", _PNG_COLOUR_TYPE_AT):
+        return False
+    return read_hidden_text(data) is not None
 
 
 def locate_hidden_text(frame: Frame) -> tuple[slice, int] | None:
@@ -70,6 +98,8 @@ def _may_hide_text(data: bytes) -> bool:
     """
     if format_of(data) not in {PNG, WEBP}:
         return False
+    import numpy as np
+
     with decoding():
         image = open_checked(data)
         if format_of(data) is WEBP:
@@ -87,5 +117,7 @@ def _may_hide_text(data: bytes) -> bool:
 
 def _lowest_bits(frame: Frame, channels: slice, width: int, bits: int) -> bytes:
     """Return up to `bits` lowest bits of the `width` colour channels in `channels`, read column by column."""
+    import numpy as np
+
     columns = frame.crop((0, 0, min(frame.width, -(-bits // (frame.height * width))), frame.height))
     return np.packbits(columns[..., channels].swapaxes(0, 1).reshape(-1)[:bits] & 1).tobytes()

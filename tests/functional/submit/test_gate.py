@@ -27,7 +27,7 @@ from support.chain import SUBMITTER, make_genesis
 from support.commands import output
 from support.folder_trees import image, write_tree
 from support.marking import signer_files
-from support.private_metadata import WITH_CREDIT, WITH_POSITION, WITH_PROMPT
+from support.private_metadata import ALPHA, RGB, WITH_CREDIT, WITH_POSITION, WITH_PROMPT, with_hidden_text
 
 SIGNED = ("--key", "sam", "--wait", "1")
 SUBMIT = ("submit", "--batch", "ours", *SIGNED)
@@ -175,6 +175,34 @@ def test_each_kind_needs_its_own_disclosure_on_each_route(kind, route, lab, sile
     assert not lab.waiting()
     assert ROUTES[route](lab, [kind])
     assert FILE.read_bytes() == data
+
+
+@pytest.mark.parametrize("route", sorted(ROUTES.keys() - {"produce"}))
+def test_a_prompt_in_the_alpha_channel_is_refused_on_each_route(route, lab, silent):
+    lab.silent = silent
+    write_tree("ours", {"1.png": with_hidden_text(ALPHA)})
+    assert not ROUTES[route](lab, [])
+    assert ROUTES[route](lab, ["prompts"])
+
+
+@pytest.mark.parametrize(
+    "name, data",
+    [
+        ("1.png", with_hidden_text(ALPHA)),
+        ("1.png", with_hidden_text(RGB, name=b"stealth_rgbinfo")),
+        ("1.webp", with_hidden_text(ALPHA, "WEBP", lossless=True)),
+        ("1.webp", with_hidden_text(ALPHA, "WEBP")),
+    ],
+    ids=["alpha", "RGB", "lossless WebP", "lossy WebP"],
+)
+def test_the_printed_command_removes_a_prompt_from_the_pixels(lab, name, data):
+    write_tree("ours", {name: data, "2.png": with_hidden_text(ALPHA, name=b"stealth_nothing")})
+    code, err = command(*SUBMIT, "--yes")
+    assert code == 5
+    assert f"workflows (ours/{name})" in " ".join(err.split())
+    signer = [f"--{option.replace('_', '-')}={path}" for option, path in signer_files(Path()).items()]
+    must(*next(words for words in advised(err) if words[0] == "mark"), *signer)
+    must("submit", "--batch", "without-prompts", *SIGNED, "--yes")
 
 
 def test_another_kind_discloses_nothing_and_the_first_advice_publishes_no_file(lab, capsys):
