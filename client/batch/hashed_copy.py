@@ -26,8 +26,8 @@ from facechain.system.files.file_sources import HEAD_BYTES, FolderSource, Source
 
 from .batch_rejection import BatchRejected
 from .decode_and_hash import examine_names
-from .open_folder_or_archive import open_source
-from .published_folder import attached_names, open_tree
+from .open_folder_or_archive import open_source, open_tree
+from .published_folder import attached_names
 
 
 @contextmanager

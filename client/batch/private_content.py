@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import io
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -11,6 +11,7 @@ from typing import IO, Self
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.built_in_generators import built_in_generator
+from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
 from facechain.media.files.generator_file import trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
@@ -22,7 +23,7 @@ from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import Source
 
 from .image_list_as_folder import ListedImages
-from .open_folder_or_archive import open_source
+from .open_folder_or_archive import open_source, open_tree
 
 REAL_FACES = "real faces"
 SHEETS = "sheets of real faces"
@@ -123,6 +124,15 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
     return replace(content, attached_images={pixel_hash(pixels): name}, unfiltered_attachments=copies)
 
 
+def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
+    """Examine the `.xmp` files inside an attachment. An archive with images cannot be attached."""
+    from facechain.media.dataset.attachment_contents import packed_files
+    from facechain.media.marks.facts.sensitive_metadata import is_sidecar, private_in_sidecar
+
+    files = packed_files(name, file, is_sidecar)
+    return PrivateContent.of((path, private_in_sidecar(data)) for path, data in files)
+
+
 def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:
     """Examine the files at `path` that have one of these hashes. A file that cannot be read is not uploaded either."""
     found, names = [], []
@@ -140,4 +150,20 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
                     found.append(in_attachment(shown, data, search.of_member(path, name)))
                     found.append(in_attached_generator(shown, digest, io.BytesIO(data)))
         found.append(PrivateContent(verdict=verdict_on_files(path, source, names)))
+    if any(digest not in images for digest in attached):
+        found += _in_archives(path, attached)
     return PrivateContent.of_all(found)
+
+
+def _in_archives(path: Path, attached: Collection[bytes]) -> Iterator[PrivateContent]:
+    from facechain.media.dataset.attachment_contents import is_packed
+
+    with suppress(FileRejected, OSError), open_tree(path) as tree:
+        for name in tree.names:
+            with suppress(FileRejected, OSError), tree.open(name) as file:
+                if not is_packed(file) or file.seek(0, io.SEEK_END) > ATTACHMENT_BYTES_MAX:
+                    continue
+                file.seek(0)
+                if RecordedFile.of_pieces(pieces_of(file)).digest in attached:
+                    file.seek(0)
+                    yield in_archive(tree.describe(name), file)

@@ -19,7 +19,7 @@ from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, revea
 from facechain.media.dataset.shards import ShardForm
 from facechain.media.files.generator_file import GENERATOR_BYTES_MIN
 from facechain.media.files.generator_verdict import VerdictSearch
-from facechain.media.files.image_finder import is_folder_or_archive, is_image, join_names
+from facechain.media.files.image_finder import is_image, join_names
 from facechain.media.files.listed_paths import (
     clashing,
     illegal_on_windows,
@@ -34,23 +34,12 @@ from facechain.system.files.file_names import is_system_file
 from facechain.system.files.file_sources import FolderSource, Source, ZipSource, check_size, unreadable
 
 from .batch_reader import BatchFolder, read_plain_images
-from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
+from .batch_rejection import BatchRejected
 from .inherited_attachments import still_attached
-from .private_content import PrivateContent, in_attached_generator, in_attachment
+from .open_folder_or_archive import open_tree
+from .private_content import PrivateContent, in_archive, in_attached_generator, in_attachment
 from .secret_checks import check_no_sheet, possible_sheets, refuse_files
 from .sharded_folder import ShardedFolder, find_shards, open_shards
-
-
-@contextmanager
-def open_tree(path: Path) -> Iterator[FolderSource | ZipSource]:
-    """Open a folder or a zip archive. Nested archives are treated as plain files. Raises BatchRejected."""
-    if not is_folder_or_archive(path):
-        raise BatchRejected(f"{path} is not a folder or a zip archive, so it cannot be published as one")
-    if path.is_dir():
-        yield BatchFolderSource(path)
-    else:
-        with path.open("rb") as file, open_archive(path, file) as source:
-            yield source
 
 
 def read_published_folder(
@@ -294,7 +283,7 @@ def _hash_attachments(
 def _private_content(
     path: Path, source: FolderSource | ZipSource, attached: Sequence[str], digests: Mapping[str, bytes]
 ) -> Iterator[PrivateContent]:
-    """Examine the attached images, `.xmp` files and generators."""
+    """Examine the attached images, generators and `.xmp` files, including the `.xmp` files in archives."""
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar
     from facechain.media.marks.origin_label import read_origin_label
 
@@ -302,6 +291,8 @@ def _private_content(
     for name in attached:
         size_bytes = _size_of(source, name)
         if not (is_sidecar(name) or is_image(source, name)):
+            with source.open(name) as file:
+                yield in_archive(source.describe(name), file)
             if size_bytes >= GENERATOR_BYTES_MIN:
                 with source.open(name) as file:
                     yield in_attached_generator(source.describe(name), digests[name], file)

@@ -15,7 +15,8 @@ import re
 import tarfile
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import chain
 from typing import IO, Final, cast
@@ -58,6 +59,7 @@ _TABLE: Final = re.compile(
     r"\.(csv|tsv|txt|json|jsonl|ndjson|sqlite3?|db|mdb|h5|hdf5|tfrecords?|rec|pkl|pickle)(\.(gz|bz2|xz))?\Z",
     re.IGNORECASE,
 )
+_COMPRESSED: Final = re.compile(r"\.(gz|bz2|xz)\Z", re.IGNORECASE)
 _IMAGES_IN_TABLE: Final = (
     *(
         re.compile(rb"%b(?<![A-Za-z0-9+/]%b)[A-Za-z0-9+/]{40}" % (start, start))
@@ -95,6 +97,32 @@ def why_not_attached(name: str, file: IO[bytes], secrets: SecretSearch | None = 
         file.seek(0)
     reason = _Search().run(name, file, secrets or SecretSearch(), depth=0)
     return SPLIT_ZIP if reason == _CLOSED and is_split_zip(name, file) else reason
+
+
+def is_packed(file: IO[bytes]) -> bool:
+    """Return whether a seekable file is an archive or is compressed. It is left at its start."""
+    head = file.read(BLOCK_BYTES)
+    file.seek(0)
+    return _members("", file, head) is not None
+
+
+def packed_files(
+    name: str, file: IO[bytes], is_wanted: Callable[[str], bool], depth: int = 0
+) -> Iterator[tuple[str, bytes]]:
+    """Yield the path and the contents of the wanted files inside an attachment that `why_not_attached` accepts.
+
+    The paths start with the attachment's `name`.
+    """
+    head = file.read(BLOCK_BYTES)
+    if (members := _members("", file, head)) is None:
+        if depth and is_wanted(_COMPRESSED.sub("", name)):
+            yield name, head + file.read(MAX_FILE_BYTES)
+    elif depth <= MAX_NESTING:
+        with suppress(*_ARCHIVE_ERRORS):
+            file.seek(0)
+            for inner, member in members:
+                path = f"{name}/{inner.removeprefix('./')}" if inner else name
+                yield from packed_files(path, member, is_wanted, depth + 1)
 
 
 class _Search:

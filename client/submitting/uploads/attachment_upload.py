@@ -70,7 +70,7 @@ class PublishedFiles:
 
     @cached_property
     def _source(self) -> StreamSource:
-        from facechain.client.batch.published_folder import open_tree
+        from facechain.client.batch.open_folder_or_archive import open_tree
 
         return self._stack.enter_context(open_tree(self._path))
 
@@ -327,7 +327,7 @@ async def send_model(
 @contextmanager
 def _open_model(folder: Path, name: str) -> Iterator[IO[bytes]]:
     """Open a file of a batch folder or its zip archive, which may have the folder itself at its top."""
-    from facechain.client.batch.published_folder import open_tree
+    from facechain.client.batch.open_folder_or_archive import open_tree
 
     if folder.exists():
         with open_tree(folder) as source:

@@ -222,6 +222,23 @@ def test_a_first_upload_is_checked_and_a_repeated_submission_is_not(lab, options
     must(*SUBMIT, *options)
 
 
+@pytest.mark.parametrize("form", ["zip", "tar", "gztar"])
+def test_a_sidecar_in_an_attached_archive_is_examined(lab, form):
+    sidecars = {
+        "a.xmp": b'<rdf:Description exif:GPSLatitude="52,31.2N"/>',
+        "b.xmp": b'<rdf:Description a:b="3"/>',
+    }
+    write_tree("ours", {"1.png": image(1)})
+    archive = Path(shutil.make_archive("ours/notes", form, write_tree("loose", sidecars))).name
+    publish = (*SUBMIT, "--publish-folder", "--yes")
+    code, err = command(*publish)
+    assert code == 5
+    assert f"positions (ours/{archive}/a.xmp)" in " ".join(err.split())
+    must(*publish, "--no-objects")
+    assert command(*publish, "--upload-only")[0] == 5
+    must(*publish, "--upload-only", "--disclose", "metadata")
+
+
 @pytest.mark.parametrize("private, code, waiting", [((1, 2), 0, 0), ((2, 3), 5, 1)], ids=["same", "overlap"])
 def test_a_stricter_submission_replaces_or_blocks_a_waiting_draft(lab, silent, private, code, waiting):
     for name, numbers in {"ours": (1, 2), "honest": (7,), "private": private}.items():
