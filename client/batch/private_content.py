@@ -12,6 +12,7 @@ from typing import IO, Self
 from facechain.consensus.base.hashing import sha256
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
+from facechain.media.dataset.secret_files import has_private_measurements
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
 from facechain.media.files.generator_file import trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
@@ -27,6 +28,7 @@ from .open_folder_or_archive import open_source, open_tree
 
 REAL_FACES = "real faces"
 SHEETS = "sheets of real faces"
+MEASUREMENTS = "a private run's measurements"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +36,7 @@ class PrivateContent:
     """The private things in some files."""
 
     files: dict[str, list[str]] = field(default_factory=dict)
-    """The names of the files, by what they have: `REAL_FACES`, `SHEETS`, or a phrase of `sensitive_metadata`."""
+    """The names of the files, by what they have: one of the constants above, or a phrase of `sensitive_metadata`."""
     crop_folders: tuple[str, ...] = ()
     """The folders whose records say that they have real faces from `facechain crop`."""
     attached_images: dict[bytes, str] = field(default_factory=dict)
@@ -91,6 +93,8 @@ def private_in(name: str, data: bytes, *, hides_text: bool = False) -> tuple[str
         found.append(REAL_FACES)
     if has_sheet_keyword(data):
         found.append(SHEETS)
+    if has_private_measurements(data):
+        found.append(MEASUREMENTS)
     return tuple(found)
 
 

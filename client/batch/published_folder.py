@@ -283,14 +283,14 @@ def _hash_attachments(
 def _private_content(
     path: Path, source: FolderSource | ZipSource, attached: Sequence[str], digests: Mapping[str, bytes]
 ) -> Iterator[PrivateContent]:
-    """Examine the attached images, generators and `.xmp` files, including the `.xmp` files in archives."""
+    """Examine the attached images, generators, stage files and `.xmp` files, including the `.xmp` files in archives."""
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar
     from facechain.media.marks.origin_label import read_origin_label
 
     search = VerdictSearch(source)
     for name in attached:
         size_bytes = _size_of(source, name)
-        if not (is_sidecar(name) or is_image(source, name)):
+        if not (is_sidecar(name) or name.endswith(STAGE_FILE) or is_image(source, name)):
             with source.open(name) as file:
                 yield in_archive(source.describe(name), file)
             if size_bytes >= GENERATOR_BYTES_MIN:

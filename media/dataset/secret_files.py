@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from facechain.consensus.audit.privacy_claims import DescribedStage, reveals_digest
+from facechain.consensus.audit.privacy_claims import DescribedStage, public_data_name, reveals_digest
 from facechain.consensus.audit.publishable_digests import digests_of_other_faces
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
@@ -45,6 +45,7 @@ _PICKLE: Final = rb"\x80\x02\}q\x00\(?X.\0\0\0"
 _NO_PRIVACY: Final = rb'config(?!.*"unit": "(?:image|identity)")'
 _BATCH: Final = _JSON + rb'(?=[^{]*"format": ?"facechain-batch-\d+")'
 _STAGES: Final = re.compile(_JSON + rb'\s*"format": ?"facechain-stages-\d+"')
+_MEASURED: Final = re.compile(rb'"stage_type": ?"(?:evaluation|privacy)"')
 _BATCH_SEED: Final = re.compile(_BATCH + rb'[^{]*"seed": ?"([0-9a-f]{64})"')
 _FORMATS: Final = (
     (re.escape(SECRET_START), _SECRET),
@@ -166,6 +167,13 @@ def refusal(what: str, *, is_packed: bool = False) -> str:
 def revealed_digests(data: bytes) -> set[str]:
     """Return a stage file's plain digests of faces on which a public generator was only evaluated."""
     return digests_of_other_faces(_stages_in(data)) if _STAGES.match(data) else set()
+
+
+def has_private_measurements(data: bytes) -> bool:
+    """Return whether a file is the stage file of a private run's evaluation or privacy report."""
+    if not _STAGES.match(data) or not _MEASURED.search(data):
+        return False
+    return public_data_name(_stages_in(data)) is not None
 
 
 def _by_content(name: str, start: bytes, read_all: Callable[[], bytes]) -> str | None:

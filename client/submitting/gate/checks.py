@@ -12,7 +12,7 @@ from typing import Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
-from facechain.client.batch.private_content import REAL_FACES, SHEETS
+from facechain.client.batch.private_content import MEASUREMENTS, REAL_FACES, SHEETS
 from facechain.client.submitting.checks.erased_pixels import ANOTHER_KEY, barred_reason
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.disclosure import Disclosure
@@ -61,7 +61,7 @@ async def _check_metadata(batch: Candidate) -> Refusal | None:
         return None
     from facechain.media.marks.facts.sensitive_metadata import PROMPTS
 
-    kinds = batch.content.files.keys() - {PROMPTS, REAL_FACES, SHEETS}
+    kinds = batch.content.files.keys() - {PROMPTS, REAL_FACES, SHEETS, MEASUREMENTS}
     return _in_metadata(batch, kinds, "remove that metadata from copies of the files, and submit those")
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError
+from facechain.client.batch.private_content import MEASUREMENTS
 from facechain.consensus.audit.privacy_claims import (
     REFERENCE,
     UNRELIABLE_COMPARISON,
@@ -158,6 +159,12 @@ def _weights_of(draft: Draft) -> set[str]:
 
 
 async def check_measurements(batch: Candidate) -> Refusal | None:
+    if batch.publishes_files and (names := batch.content.files.get(MEASUREMENTS)):
+        return Refusal(
+            reason="these attachments have figures that were measured on a private run's real faces without noise, "
+            f"which its ε does not cover: {join_names(names)}",
+            safer_step="move them out of the folder, together with the evaluations and reports beside them",
+        )
     stages = batch.draft.stages
     measured = [
         stage.label

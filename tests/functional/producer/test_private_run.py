@@ -135,6 +135,19 @@ def test_evaluation_on_other_faces_or_without_the_run_has_no_plain_digest(said):
     assert commitment() not in evaluation("fewer")["data_sha256"]
 
 
+def test_an_evaluated_checkpoint_is_attached_only_if_its_measurements_are_disclosed(said, image_node):
+    said(f"{TRAIN} --out run")
+    said("generate --generator portraits --count 2 --out set/faces")
+    checkpoint = min(Path("run/checkpoints").iterdir())
+    submit = "submit --batch set --publish-folder --register faces --key sam --dry-run"
+    shutil.copytree(checkpoint, "set/model")
+    said(submit)
+    said(f"{EVALUATE} --generator {checkpoint} --out {checkpoint}")
+    shutil.copytree(checkpoint, "set/model", dirs_exist_ok=True)
+    assert "model/operator-only/stage.json" in said(submit, code=5)
+    said(f"{submit} --disclose measurements")
+
+
 def test_older_evaluation_is_merged_and_passed_on_with_the_commitment(said):
     said(f"{TRAIN} --out run --holdout-share 0.5")
     said(f"{EVALUATE} --generator run --out run")
