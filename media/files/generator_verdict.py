@@ -75,6 +75,14 @@ class GeneratorVerdict:
     """Whether a release filter could have missed copies. The filter's stage records that, whatever the generator."""
     is_seed_guessable: bool = False
     """Whether anyone could generate the images again, whatever the generator. A record has that in `RANDOM_SEED_FIELD`."""
+    records_above: tuple[str, ...] = ()
+    """The records in folders above the images from which this verdict was taken. They may describe other images."""
+
+    @property
+    def according_to(self) -> str:
+        """A clause for a refusal that names `records_above`, if there are any."""
+        names = ", ".join(self.records_above)
+        return names and f" (according to {names}; move that file if it describes other images)"
 
     @property
     def may_be_copies(self) -> bool:
@@ -85,7 +93,7 @@ class GeneratorVerdict:
         return {
             name: value
             for name, value in asdict(self).items()
-            if name not in {"is_unreliable", "is_seed_guessable"}
+            if name not in {"is_unreliable", "is_seed_guessable", "records_above"}
         }
 
     @classmethod
@@ -98,6 +106,7 @@ class GeneratorVerdict:
             has_few_faces=any(each.has_few_faces for each in verdicts),
             is_unreliable=any(each.is_unreliable for each in verdicts),
             is_seed_guessable=any(each.is_seed_guessable for each in verdicts),
+            records_above=tuple(dict.fromkeys(name for each in verdicts for name in each.records_above)),
         )
 
     @classmethod
@@ -210,7 +219,10 @@ class VerdictSearch:
         for name in (BATCH_FILE, STAGE_FILE):
             with suppress(*_NOT_OUR_RECORD):
                 if data := _read_record(folder / name):
-                    return GeneratorVerdict.of_record(data, needs_generation=not is_own)
+                    verdict = GeneratorVerdict.of_record(data, needs_generation=not is_own)
+                    if is_own or not (verdict.may_be_copies or verdict.is_seed_guessable):
+                        return verdict
+                    return replace(verdict, records_above=(str(folder / name),))
         return GeneratorVerdict() if folder == folder.parent else self._above(folder.parent, is_own=False)
 
 

@@ -161,7 +161,7 @@ def _refuse_unfiltered(images: Sequence[FoundImage], verdicts: Sequence[Generato
         if verdict.may_be_copies:
             raise UnfilteredRefusedError(
                 f"nothing was marked, because the faces of {image.given} were not reliably compared with the real faces that "
-                "their generator learned, so they may be copies",
+                f"their generator learned, so they may be copies{verdict.according_to}",
                 advice="make them with `facechain produce`, which filters them, or pass disclose=['unfiltered']",
             )
 

@@ -40,7 +40,7 @@ def seed_refusal(source: object, fault: str) -> Refusal:
     """Return the refusal of the batch `source`, whose seed is `TYPED` or `PUBLIC`."""
     return Refusal(
         reason=f"the seed of {source} {fault}, so anyone with the generator could make these private images",
-        safer_step="make the batch without --seed, in a new folder",
+        safer_step="generate the images again without --seed, in a new folder",
     )
 
 
@@ -48,8 +48,8 @@ async def check_seed(batch: Candidate) -> Refusal | None:
     draft = batch.draft
     if draft.publication is not Publication.PRIVATE or batch.has_new_images:
         return None
-    if batch.content.verdict.is_seed_guessable:
-        return seed_refusal(draft.source, TYPED)
+    if (verdict := batch.content.verdict).is_seed_guessable:
+        return seed_refusal(draft.source, TYPED + verdict.according_to)
     if (stated := generation_of(draft).get("seed_commitment")) is None:
         return None
     if await in_thread(_has_typed_seed, draft.folder, stated):

@@ -18,7 +18,6 @@ from facechain.consensus.audit.privacy_claims import (
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.file_list import FileList
-from facechain.media.files.generator_verdict import UNKNOWN_DATA
 from facechain.media.files.image_finder import join_names
 
 from .refusal import Refusal
@@ -45,10 +44,6 @@ def unfiltered_refusal(
     """
     found = list(others)
     if verdict.unfiltered_data:
-        record_start = (
-            ". If the run was started from another of your runs, first record that with `facechain train --resume "
-            "--from PARENT --data DATA --out RUN`"
-        )
         found.append(
             (
                 (
@@ -57,7 +52,8 @@ def unfiltered_refusal(
                 ),
                 (
                     "keep the generator in its run folder, and make a new batch with `produce --reference FACES`, where "
-                    f"FACES has all of those images{record_start if UNKNOWN_DATA in verdict.unfiltered_data else ''}"
+                    "FACES has all of those images. If the run was started from another of your runs, first record where "
+                    "that is now, with `facechain train --resume --from PARENT --data DATA --out RUN`"
                 ),
             )
         )
@@ -81,7 +77,7 @@ def unfiltered_refusal(
     if not found:
         return None
     reasons, steps = zip(*found, strict=True)
-    return Refusal(reason="; and ".join(reasons), safer_step="; also ".join(steps))
+    return Refusal(reason="; and ".join(reasons) + verdict.according_to, safer_step="; also ".join(steps))
 
 
 async def check_unfiltered(batch: Candidate) -> Refusal | None:

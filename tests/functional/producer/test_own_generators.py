@@ -179,6 +179,7 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
     honest = write_tree("run/honest", {"1.png": image(1)}) / "1.png"
     for way in WAYS:
         assert "--disclose unfiltered" in said(way.format("made/keep"), 5)
+    assert f"according to {Path('made/stage.json').absolute()}" in said(WAYS[0].format("made/keep"), 5)
     for way in WAYS[1:]:  # `submit` follows no link in a folder
         assert "--disclose unfiltered" in said(way.format("links"), 5)
     with NodeClient() as node:
