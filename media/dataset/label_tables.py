@@ -23,6 +23,7 @@ from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import LEADS_OUT
 from facechain.system.files.text_decoding import UndecodableText, decode_file, decode_text
 from facechain.system.files.text_tables import (
+    LABEL_TABLE_NAME,
     column_key,
     file_column,
     json_rows,
@@ -194,11 +195,18 @@ class LabelTables:
             return True
         # In Shift JIS and Big5, the second byte of a character may be a backslash.
         spellings = () if path.isascii() else (path, path.replace("\ufffd\\", "\ufffd"))
-        return any(_name_outline(spelling) in self._outlines for spelling in spellings)
+        takes_any_suffix = LABEL_TABLE_NAME.fullmatch(posixpath.basename(table.name).lower())
+        for stem, suffix in map(_name_outline, spellings):
+            if (suffixes := self._outlines.get(stem)) and (takes_any_suffix or suffix in {"", *suffixes}):
+                return True
+        return False
 
     @cached_property
-    def _outlines(self) -> set[str]:
-        return set(map(_name_outline, self._images))
+    def _outlines(self) -> dict[str, set[str]]:
+        found: dict[str, set[str]] = {}
+        for stem, suffix in map(_name_outline, self._images):
+            found.setdefault(stem, set()).add(suffix)
+        return found
 
     def add(self, table: LabelTable, rows: Iterable[_Row]) -> None:
         """Add a table's rows. A malformed row does not hide the others. Raises UndecodableText."""
@@ -330,9 +338,9 @@ def _ascii_outline(path: str) -> str:
     return re.sub(r"[^\x00-\x7f](?:[^/]*[^\x00-\x7f])?[^./]*", "?", plain_cell(path))
 
 
-def _name_outline(path: str) -> str:
-    """Return the outline of a path's last name, in lower case and without an image's suffix."""
-    return split_image_suffix(_ascii_outline(_base_name(path)))[0]
+def _name_outline(path: str) -> tuple[str, str]:
+    """Return the outline of a path's last name in lower case, and apart from it an image's suffix."""
+    return split_image_suffix(_ascii_outline(_base_name(path)))
 
 
 def _base_name(path: str) -> str:

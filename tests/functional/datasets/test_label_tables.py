@@ -132,6 +132,12 @@ def test_undecodable_table_is_known_by_its_garbled_names(table, image, cell, enc
     assert list(tables.undecodable) == [table]
 
 
+def test_undecodable_list_of_the_originals_is_not_taken_for_labels():
+    tables = LabelTables(["人脸.png"])
+    tables.add_text("sources.csv", "file,camera\n照片.jpg,1\n".encode("gbk"))
+    assert not tables.undecodable
+
+
 @pytest.mark.usefixtures("_registered")
 def test_undecodable_table_in_or_around_a_batch_folder_is_inconclusive():
     shutil.copytree("batch", "set/batch")
