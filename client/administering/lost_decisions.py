@@ -86,7 +86,7 @@ async def find_lost_decisions(
     sent = await in_thread(SentDecisions(Outbox.of(data_dir).root, status.network_id).oldest_first)
     lost, waiting = [], set[Hashable]()
     held = await _held(client, sent, status.height)
-    held -= {item.id for item in sent if item.id in held and await _is_void(client, item)}
+    held -= {item.id for item in sent if item.id in held and await _is_void(client, item, sent)}
     for item in _not_repeated(sent, held):
         # Repeating an earlier decision on the same subject would undo the effect that the chain shows now.
         if waiting & _subjects(item.change) or not await _is_needless(client, item):
@@ -127,10 +127,11 @@ async def _held(client: NodeApi, sent: Sequence[SentDecision], tip: int) -> set[
     return held
 
 
-async def _is_void(client: NodeApi, item: SentDecision) -> bool:
+async def _is_void(client: NodeApi, item: SentDecision, sent: Sequence[SentDecision]) -> bool:
     """Return whether a decision proposes to reinstate what a withdrawal in the proposal's own block withdraws.
 
-    The chain then ignores the proposal for that target. It happens when lost blocks are mined again as one.
+    The chain then ignores the proposal for that target. It happens when lost blocks are mined again as one. A
+    target that was withdrawn again after the proposal is meant to stay withdrawn, so it does not count.
     """
     proposal = item.change
     if item.is_approval or not isinstance(proposal, RoleProposal) or proposal.targets is None:
@@ -141,11 +142,19 @@ async def _is_void(client: NodeApi, item: SentDecision) -> bool:
     block = Fields.of("block", (await client.block(status.height)).content)
     if all(row.text("kind") != Kind.RETRACT.label for row in block.objects("statements")):
         return False
-    for target in split_targets(proposal.targets):
+    later = (other.change for other in sent[sent.index(item) :] if isinstance(other.change, Retract))
+    proposed_ms = await _claimed_time_ms(client, item.id)
+    for target in set(split_targets(proposal.targets)).difference(*map(_subjects, later)):
         answer = await _withdrawals(client, target)
-        if answer and any(row.number("height") == status.height for row in answer.objects("withdrawals")):
+        rows = answer.objects("withdrawals") if answer else []
+        times_ms = [await _claimed_time_ms(client, row.hash("id")) for row in rows]
+        if any(row.number("height") == status.height for row in rows) and max(times_ms) <= proposed_ms:
             return True
     return False
+
+
+async def _claimed_time_ms(client: NodeApi, statement: bytes) -> int:
+    return Statement.decode(await client.statement_bytes(statement)).header.claimed_time_ms
 
 
 class StoredStatements(Protocol):

@@ -106,28 +106,25 @@ def test_lost_decisions_keep_their_order_after_the_clock_was_set_back(lab):
         assert [item["what"].split()[1] for item in named(lab)] == ["withdrawal", "reinstatement"]
 
 
-def test_a_reinstatement_that_is_mined_again_with_its_withdrawal_is_named(lab):
-    lose(
-        lab,
-        "retract set/00000000.png --reason consent --key publisher",
-        "reinstate set/00000000.png --key admin",
-    )
+@pytest.mark.parametrize("is_withdrawn_again", [False, True])
+def test_a_reinstatement_that_is_mined_again_with_its_withdrawal_is_named(lab, is_withdrawn_again):
+    retract = "retract set/00000000.png --reason consent --key publisher"
+    lose(lab, retract, "reinstate set/00000000.png --key admin", *[retract] * is_withdrawn_again)
     saved = sorted(Path("lab/outbox/decisions").rglob("*.json"))
-    statements = [
-        Statement.decode(bytes.fromhex(json.loads(path.read_text())["statement"])) for path in saved
-    ]
     with lab.running():
         lab.node.node.blocks_after_submit = 0
-        for statement in statements:  # as a peer's mempool would bring them back
+        for path in saved:  # as a peer's mempool would bring them back
+            statement = Statement.decode(bytes.fromhex(json.loads(path.read_text())["statement"]))
             ask_node(lab.node.url, lab.layout, partial(NodeApi.submit, statement=statement))
         lab.node.seal()
         lab.node.node.blocks_after_submit = 1
         assert lab.result("audit set/00000000.png", "reader") == "withdrawn"
-        (lost,) = named(lab)
-        assert lost["what"].startswith("the reinstatement of")
-        typed(lab, lost["repeat"])
+        lost = named(lab)
+        assert [item["what"].split()[1] for item in lost] == ([] if is_withdrawn_again else ["reinstatement"])
+        for item in lost:
+            typed(lab, item["repeat"])
+            assert lab.result("audit set/00000000.png", "reader") == "verified"
         assert named(lab) == []
-        assert lab.result("audit set/00000000.png", "reader") == "verified"
 
 
 def test_a_later_withdrawal_does_not_make_a_reinstatement_lost(lab):
