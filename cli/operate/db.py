@@ -504,7 +504,8 @@ def _say_what_follows_a_refusal(height: int) -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Drop the final blocks that cannot be rebuilt. This does not release any votes.",
+    help="Drop the final blocks that cannot be rebuilt, and do not wait for peers to bring any blocks back. This does "
+    "not release any votes.",
 )
 @yes_option
 @maintained_data_dir_option
