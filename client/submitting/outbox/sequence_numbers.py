@@ -42,15 +42,7 @@ Without this limit, a suspended process that holds the lock could delay a revoca
 TURN_SECONDS_MIN: Final = 60.0
 """A task waits at least this long for the other tasks that sign with its key. One request may be retried for 45 s."""
 
-
-class _Turns(asyncio.Lock):
-    """The queue of the tasks that sign with one key. It exists only while it has any."""
-
-    has_given_up = False
-    """Whether the last task went on without the file lock. The next ones then do not wait for it either."""
-
-
-_turns: Final = WeakValueDictionary[Hashable, _Turns]()
+_turns: Final = WeakValueDictionary[Hashable, asyncio.Lock]()
 
 
 async def next_sequence(client: NodeApi, author: bytes) -> int:
@@ -96,7 +88,7 @@ async def signing_lock(
     Raises:
         RefusedError: the tasks ahead of this one did not finish within `timeout_seconds`.
     """
-    turn = _turns.setdefault((asyncio.get_running_loop(), outbox, author), _Turns())
+    turn = _turns.setdefault((asyncio.get_running_loop(), outbox, author), asyncio.Lock())
     try:
         async with asyncio.timeout(max(timeout_seconds, TURN_SECONDS_MIN)):
             await turn.acquire()
@@ -107,13 +99,10 @@ async def signing_lock(
         ) from error
     with ExitStack() as stack:
         stack.callback(turn.release)
-        for _ in range(1 if turn.has_given_up else LOCK_POLLS_MAX):
+        for _ in range(LOCK_POLLS_MAX):
             if outbox is None or _try_lock(stack, _lock_path(outbox, author)):
-                turn.has_given_up = False
                 break
             await asyncio.sleep(LOCK_POLL_SECONDS)
-        else:
-            turn.has_given_up = True
         yield
 
 

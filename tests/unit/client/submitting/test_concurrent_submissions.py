@@ -13,7 +13,6 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting import statement_sender
 from facechain.client.submitting.outbox import batch_lock, sequence_numbers, store
 from facechain.node.keys.keystore import write_key_file
-from facechain.system.files.locks import file_lock
 from support.chain import SUBMITTER
 from support.deadline import wait_until
 from support.pictures import make_picture
@@ -102,20 +101,6 @@ async def test_task_gives_up_if_its_turn_to_sign_does_not_come(tmp_path, monkeyp
     async with sequence_numbers.signing_lock(tmp_path, SUBMITTER.public):
         with pytest.raises(RefusedError, match="other tasks"):
             await sequence_numbers.signing_lock(tmp_path, SUBMITTER.public, 0).__aenter__()
-
-
-async def test_suspended_process_holds_up_only_the_first_task(tmp_path, monkeypatch):
-    monkeypatch.setattr(sequence_numbers, "LOCK_POLLS_MAX", 3)
-    attempts, try_lock = [], sequence_numbers._try_lock
-    monkeypatch.setattr(sequence_numbers, "_try_lock", lambda *given: attempts.append(1) or try_lock(*given))
-
-    async def sign():
-        async with sequence_numbers.signing_lock(tmp_path / "outbox", SUBMITTER.public):
-            await asyncio.sleep(0)
-
-    with file_lock(sequence_numbers._lock_path(tmp_path / "outbox", SUBMITTER.public)):
-        await asyncio.gather(*(sign() for _ in range(5)))
-    assert len(attempts) == 3 + 4
 
 
 MANY = """
