@@ -86,7 +86,10 @@ async def find_lost_decisions(
     sent = await in_thread(SentDecisions(Outbox.of(data_dir).root, status.network_id).oldest_first)
     lost, waiting = [], set[Hashable]()
     held = await _held(client, sent, status.height)
-    held -= {item.id for item in sent if item.id in held and await _is_void(client, item, sent)}
+    for at, item in enumerate(sent):
+        if item.id in held and (void := await _void_part(client, item, sent[at:])):
+            held.remove(item.id)
+            sent[at] = replace(item, change=void)
     for item in _not_repeated(sent, held):
         # Repeating an earlier decision on the same subject would undo the effect that the chain shows now.
         if waiting & _subjects(item.change) or not await _is_needless(client, item):
@@ -127,30 +130,32 @@ async def _held(client: NodeApi, sent: Sequence[SentDecision], tip: int) -> set[
     return held
 
 
-async def _is_void(client: NodeApi, item: SentDecision, sent: Sequence[SentDecision]) -> bool:
-    """Return whether a decision proposes to reinstate what a withdrawal in the proposal's own block withdraws.
+async def _void_part(
+    client: NodeApi, item: SentDecision, later: Sequence[SentDecision]
+) -> RoleProposal | None:
+    """Return the part of a mined reinstatement that had no effect, because its block also has the withdrawal.
 
-    The chain then ignores the proposal for that target. It happens when lost blocks are mined again as one. A
-    target that was withdrawn again after the proposal is meant to stay withdrawn, so it does not count.
+    That happens when lost blocks are mined again as one. A target that was withdrawn again after the proposal is
+    meant to stay withdrawn, so it is left out.
     """
     proposal = item.change
     if item.is_approval or not isinstance(proposal, RoleProposal) or proposal.targets is None:
-        return False
+        return None
     status = await status_if_held(client, item.id)
     if status is None or status.height is None:
-        return False
+        return None
     block = Fields.of("block", (await client.block(status.height)).content)
     if all(row.text("kind") != Kind.RETRACT.label for row in block.objects("statements")):
-        return False
-    later = (other.change for other in sent[sent.index(item) :] if isinstance(other.change, Retract))
-    proposed_ms = await _claimed_time_ms(client, item.id)
-    for target in set(split_targets(proposal.targets)).difference(*map(_subjects, later)):
+        return None
+    retractions = (other.change for other in later if isinstance(other.change, Retract))
+    proposed_ms, void = await _claimed_time_ms(client, item.id), []
+    for target in set(split_targets(proposal.targets)).difference(*map(_subjects, retractions)):
         answer = await _withdrawals(client, target)
         rows = answer.objects("withdrawals") if answer else []
         times_ms = [await _claimed_time_ms(client, row.hash("id")) for row in rows]
         if any(row.number("height") == status.height for row in rows) and max(times_ms) <= proposed_ms:
-            return True
-    return False
+            void.append(target.encode())
+    return replace(proposal, targets=b"".join(sorted(void))) if void else None
 
 
 async def _claimed_time_ms(client: NodeApi, statement: bytes) -> int:

@@ -106,10 +106,11 @@ def test_lost_decisions_keep_their_order_after_the_clock_was_set_back(lab):
         assert [item["what"].split()[1] for item in named(lab)] == ["withdrawal", "reinstatement"]
 
 
-@pytest.mark.parametrize("is_withdrawn_again", [False, True])
-def test_a_reinstatement_that_is_mined_again_with_its_withdrawal_is_named(lab, is_withdrawn_again):
-    retract = "retract set/00000000.png --reason consent --key publisher"
-    lose(lab, retract, "reinstate set/00000000.png --key admin", *[retract] * is_withdrawn_again)
+@pytest.mark.parametrize("withdrawn_again", [(), (1,), (0, 1)])
+def test_a_reinstatement_that_is_mined_again_with_its_withdrawal_is_named(lab, withdrawn_again):
+    files = ["set/00000000.png", "set/00000001.png"]
+    retract = [f"retract {file} --reason consent --key publisher" for file in files]
+    lose(lab, *retract, f"reinstate {' '.join(files)} --key admin", *(retract[at] for at in withdrawn_again))
     saved = sorted(Path("lab/outbox/decisions").rglob("*.json"))
     with lab.running():
         lab.node.node.blocks_after_submit = 0
@@ -119,12 +120,11 @@ def test_a_reinstatement_that_is_mined_again_with_its_withdrawal_is_named(lab, i
         lab.node.seal()
         lab.node.node.blocks_after_submit = 1
         assert lab.result("audit set/00000000.png", "reader") == "withdrawn"
-        lost = named(lab)
-        assert [item["what"].split()[1] for item in lost] == ([] if is_withdrawn_again else ["reinstatement"])
-        for item in lost:
+        for item in named(lab):
             typed(lab, item["repeat"])
-            assert lab.result("audit set/00000000.png", "reader") == "verified"
         assert named(lab) == []
+        results = [lab.result(f"audit {file}", "reader") for file in files]
+        assert results == ["withdrawn" if at in withdrawn_again else "verified" for at in (0, 1)]
 
 
 def test_a_later_withdrawal_does_not_make_a_reinstatement_lost(lab):
