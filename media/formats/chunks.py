@@ -39,6 +39,8 @@ GIF_END: Final = b";"
 
 _GIF_EXTENSION: Final = b"\x21"
 _GIF_PIECE_BYTES_MAX: Final = 255
+_GIF_PIECES_MAX: Final = 2**20
+"""Even the largest file that we accept needs fewer pieces."""
 _WITHOUT_LENGTH: Final = frozenset({b"\x01", b"\xd8", END_OF_IMAGE})
 _MARKER: Final = re.compile(rb"\xff[^\x00\xd0-\xd7\xff]")
 """Finds the two-byte marker that starts the next segment of a JPEG file.
@@ -117,6 +119,7 @@ def gif_blocks(data: bytes) -> Iterator[Chunk]:
     A block's content is a series of pieces, each of which starts with its length. `gif_content` joins them.
     """
     view, at = memoryview(data), 13 + _gif_palette_bytes(data[10:11])
+    pieces = _bounded("GIF pieces", _GIF_PIECES_MAX)
     for _ in _bounded("GIF blocks"):
         start = at
         if data.startswith(_GIF_EXTENSION, at):
@@ -127,6 +130,7 @@ def gif_blocks(data: bytes) -> Iterator[Chunk]:
             break
         at = first
         while at < len(data) and data[at]:
+            next(pieces)
             at += 1 + data[at]
         at += 1
         yield Chunk(name, start, at, view[first : at - 1])
@@ -199,6 +203,6 @@ def media_box(name: bytes, content: bytes) -> bytes:
     return struct.pack(">I", 8 + len(content)) + name + content
 
 
-def _bounded(what: str) -> Iterator[int]:
-    yield from range(CHUNKS_MAX)
-    raise DecodeError(what, expected=f"fewer than {CHUNKS_MAX}", got="more")
+def _bounded(what: str, most: int | None = None) -> Iterator[int]:
+    yield from range(most := most or CHUNKS_MAX)
+    raise DecodeError(what, expected=f"fewer than {most}", got="more")

@@ -105,9 +105,13 @@ _PROMPT_KEYS: Final = re.compile(
 )
 """PNG keywords and XMP properties that are assumed to hold a prompt or settings, whichever generator wrote them."""
 _PROMPT_IN_SETTINGS: Final = re.compile(
-    r"""prompt\\{,3}["']\s*+:\s*+(?:\[\s*+)?(\\{,3}["'])\s*+(?!\1)""", re.IGNORECASE
+    r"""prompt\\{,3}["']\s*+:\s*+(?:\[\s*+)?(\\{,3}["'])\s*+(?!(?:none|null|true|false|auto|on|off)?\1)""",
+    re.IGNORECASE,
 )
-"""Matches a key such as `prompt` or `negative_prompt` with a text, in JSON, nested JSON or a Python dictionary."""
+"""Matches a key such as `prompt` or `negative_prompt` with a text, in JSON, nested JSON or a Python dictionary.
+
+A word such as `none` or `auto` is a setting, and not a prompt.
+"""
 
 _NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescription", "usercomment"})
 

@@ -5,6 +5,8 @@ import json
 import pytest
 from PIL import Image, ImageOps
 
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.formats.chunks import gif_blocks
 from facechain.media.marks.facts.sensitive_metadata import (
     CAMERAS,
     CONTACTS,
@@ -96,6 +98,19 @@ def test_harmless_metadata_is_not_reported(data):
 
 def settings(prompt):
     return {"prompt": prompt, "negative_prompt": None, "steps": 4, "seed": 1}
+
+
+def test_a_setting_about_prompts_is_not_a_prompt():
+    text = json.dumps({"prompt": "", "negative_prompt": "None", "magic_prompt": "AUTO"})
+    assert find_disclosures(with_metadata(settings=text)) == ()
+    assert find_disclosures(with_metadata(settings=text.replace("AUTO", "autumn"))) == (PROMPTS,)
+
+
+def test_a_gif_of_too_many_pieces_is_not_walked_to_its_end():
+    data = b"GIF89a" + bytes(7) + b"\x21\xfe" + b"\x01A" * (2**20 + 1) + b"\0;"
+    with pytest.raises(DecodeError, match="GIF pieces"):
+        list(gif_blocks(data))
+    assert find_disclosures(data) == ()
 
 
 def with_comment(comment):
