@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -12,12 +13,13 @@ from typing import IO, Self
 from facechain.consensus.base.hashing import sha256
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
+from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.secret_files import has_private_measurements
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
 from facechain.media.files.generator_file import trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.formats.identification import format_of
-from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, has_text_in_alpha
+from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.system.errors import FileRejected
@@ -129,12 +131,15 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
 
 
 def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
-    """Examine the `.xmp` files inside an attachment. An archive with images cannot be attached."""
+    """Examine the `.xmp` files and stage files inside an attachment. An archive with images cannot be attached."""
     from facechain.media.dataset.attachment_contents import packed_files
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar, private_in_sidecar
 
-    files = packed_files(name, file, is_sidecar)
-    return PrivateContent.of((path, private_in_sidecar(data)) for path, data in files)
+    files = packed_files(name, file, lambda path: is_sidecar(path) or path.endswith(STAGE_FILE))
+    return PrivateContent.of(
+        (path, private_in(path, data) if STAGE_FILE in posixpath.basename(path) else private_in_sidecar(data))
+        for path, data in files
+    )
 
 
 def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:
@@ -148,7 +153,7 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
                 data, shown = source.read(name), source.describe(name)
                 if (digest := sha256(data)) in images:
                     names.append(name)
-                    private = private_in(name, data, hides_text=has_text_in_alpha(data))
+                    private = private_in(name, data, hides_text=read_hidden_text(data) is not None)
                     found.append(PrivateContent.of([(shown, private)]))
                 elif digest in attached:
                     found.append(in_attachment(shown, data, search.of_member(path, name)))

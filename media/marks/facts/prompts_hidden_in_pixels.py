@@ -23,7 +23,6 @@ TEXT_BYTES_MAX: Final = 2**18
 
 _PNG_HEADER: Final = slice(PNG_START + 8, PNG_START + 21)
 """The byte range of a PNG's header (IHDR) content: width, height and five more bytes, the last for interlacing."""
-_PNG_COLOUR_TYPE_AT: Final = PNG_START + 17
 _MEDIA_TYPES: Final = (PNG.media_type, WEBP.media_type)
 _LOWEST_BIT: Final = bytes(value & 1 for value in range(256))
 _START_BITS: Final = bytes(byte >> shift & 1 for byte in b"stealth_" for shift in reversed(range(8)))
@@ -46,13 +45,6 @@ def has_hidden_text(pixels: Pixels) -> bool:
                 planes.append(np.frombuffer(pixels.alpha, np.uint8).reshape(pixels.height, pixels.width))
             return locate_hidden_text(Frame.of(np.dstack(planes))) is not None
     return False
-
-
-def has_text_in_alpha(data: bytes) -> bool:
-    """Return whether an image file has a hidden text, without decoding a PNG that has no alpha channel."""
-    if format_of(data) is PNG and not data.startswith(b"\x06", _PNG_COLOUR_TYPE_AT):
-        return False
-    return read_hidden_text(data) is not None
 
 
 def locate_hidden_text(frame: Frame) -> tuple[slice, int] | None:

@@ -17,6 +17,7 @@ from facechain.gan.data.datasets import open_dataset
 from facechain.gan.metrics.merge_evaluations import evaluation_folder
 from facechain.gan.provenance_records import make_details, read_stages, write_stages
 from support.faces import made_faces, write_folder
+from support.folder_trees import zipped
 from support.portrait_batches import checkpoint
 
 TRAIN = "train --data faces --preset tiny --images 32 --dp-epsilon 9 --dp-delta 0.001 --set privacy.noise_multiplier=1.5"
@@ -146,6 +147,11 @@ def test_an_evaluated_checkpoint_is_attached_only_if_its_measurements_are_disclo
     shutil.copytree(checkpoint, "set/model", dirs_exist_ok=True)
     assert "model/operator-only/stage.json" in said(submit, code=5)
     said(f"{submit} --disclose measurements")
+    Path("set/model.zip").write_bytes(
+        zipped({"stage.json": Path("set/model/operator-only/stage.json").read_bytes()})
+    )
+    shutil.rmtree("set/model")
+    assert "model.zip/stage.json" in said(submit, code=5)
 
 
 def test_older_evaluation_is_merged_and_passed_on_with_the_commitment(said):

@@ -178,9 +178,11 @@ def test_each_kind_needs_its_own_disclosure_on_each_route(kind, route, lab, sile
 
 
 @pytest.mark.parametrize("route", sorted(ROUTES.keys() - {"produce"}))
-def test_a_prompt_in_the_alpha_channel_is_refused_on_each_route(route, lab, silent):
+@pytest.mark.parametrize("channels", ["alpha", "RGB"])
+def test_a_prompt_in_the_pixels_is_refused_on_each_route(route, channels, lab, silent):
     lab.silent = silent
-    write_tree("ours", {"1.png": with_hidden_text(ALPHA)})
+    data = with_hidden_text(ALPHA) if channels == "alpha" else with_hidden_text(RGB, name=b"stealth_rgbinfo")
+    write_tree("ours", {"1.png": data})
     assert not ROUTES[route](lab, [])
     assert ROUTES[route](lab, ["prompts"])
 
