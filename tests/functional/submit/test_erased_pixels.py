@@ -87,7 +87,7 @@ def test_yes_does_not_sign_cleaned_files_with_the_first_key(lab):
 
 def test_draft_from_before_the_erasure_is_not_resumed(lab, capsys, silent):
     assert run(["submit", "--batch", "cleaned", "--key", "publisher", "--api", silent]) == 4
-    lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1")
+    lab.json("erase", lab.first["link"], "--key", "publisher", "--wait", "1", "--force")
     assert run(["submit", "--resume"]) == 5
     assert BARRED in capsys.readouterr().err
 
