@@ -54,11 +54,21 @@ class Chain:
         """For each part, the registrations of all parts of its set."""
         self._groups, self._part_index, self._withdrawn_at, self.without_attachments = {}, {}, {}, set()
         self.withdrawn, self.reinstated, self.erased = set(), {}, set()
+        self.withdrawn_beside_proposal = set()
+        """The targets that were withdrawn in the very block that proposes to reinstate them."""
         self.suspect_since, self.successor, self.final_height = {}, {}, 0
         self.proposals, self._signers = {}, defaultdict(set)
         for block in blocks:
             for statement in block.body.statements:
                 self._apply(statement, block.header.height)
+            self._note_void_targets(block)
+
+    def _note_void_targets(self, block):
+        for statement in block.body.statements:
+            if packed := getattr(self.proposals.get(statement.id), "targets", None):
+                for target in ((item.statement, item.record) for item in split_targets(packed)):
+                    if self._withdrawn_at.get(target) == block.header.height:
+                        self.withdrawn_beside_proposal.add(target)
 
     def _apply(self, statement, height):
         author = statement.header.author

@@ -39,7 +39,9 @@ def _is_predicted(world, at, home, row):
     if name in {"lost batches", "lost images"}:
         return Kind.IMAGE_BATCH in lost
     if name.startswith("lost decision"):
-        return not lost.isdisjoint(DECISIONS)
+        chain = world.chain(at)
+        is_void = "reinstatement" in row["found"] and bool(chain.withdrawn_beside_proposal & chain.withdrawn)
+        return is_void or not lost.isdisjoint(DECISIONS)
     if name in {"votes", "checkpoint"}:
         return Kind.CHECKPOINT in lost
     if home is not at:
