@@ -5,6 +5,7 @@ make check-false-alarms ROUNDS=1000
 
 import argparse
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,8 @@ from urllib.request import urlopen
 from facechain.client import NodeClient, read_key
 from support.deadline import wait_until
 from support.pictures import make_picture
+
+VISIBLE_NOTICE = re.compile(rb'class="notice(?![^>]* hidden>)')
 
 
 def run_testnet(*arguments):
@@ -36,7 +39,7 @@ def observe(client, url, image):
     """Yield what one audit and one page say."""
     yield f"audit {client.audit(image).result}"
     with urlopen(f"{url}/network") as page:
-        yield "page with a warning" if b'class="notice' in page.read() else "page without a warning"
+        yield "page with a warning" if VISIBLE_NOTICE.search(page.read()) else "page without a warning"
 
 
 def main():
