@@ -356,7 +356,7 @@ async def _fill(
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     wanted = [image for image in images if image.stem not in gone]
     changes = ReadersChanges(folder)
-    with _naming_bad_files():
+    with _naming_bad_files(), changes.logged_on_failure():
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted)), changes
         )

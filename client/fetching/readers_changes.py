@@ -5,8 +5,10 @@ The copies go into a folder beside the fetched one, because an audit would call 
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
 
@@ -18,6 +20,8 @@ from facechain.system.files.cut_short import is_cut_short
 from facechain.system.files.synced import make_folders
 
 Row = Mapping[str, object]
+
+_log = logging.getLogger(__name__)
 
 
 class ReadersChanges:
@@ -54,6 +58,16 @@ class ReadersChanges:
             make_folders(copy.parent)
             write_file(copy, data, replace=False)
         self._saved[copy] = None
+
+    @contextmanager
+    def logged_on_failure(self) -> Iterator[None]:
+        """Log where the copies are if the block fails or is interrupted, since no result will then say so."""
+        try:
+            yield
+        except BaseException:
+            for warning in self.warnings(gone=()):
+                _log.warning(warning)
+            raise
 
     def warnings(self, gone: Collection[str]) -> Iterator[str]:
         """Say where this run's copies are, and name the earlier copies of the `gone` images."""

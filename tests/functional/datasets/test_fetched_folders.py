@@ -122,6 +122,19 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(image_
     assert card.read_bytes().endswith(b"-->\n\n## Our notes\n")
 
 
+def test_stopped_fetch_says_where_it_saved_the_readers_version(image_node, client, caplog):
+    def stop(_step, done, _total):
+        if done == 2:
+            raise InterruptedError
+
+    batch = register(image_node, BATCH, 3)
+    client.fetch(batch.group, FACES, count=1)
+    (FACES / "images/00000000.png").write_bytes(portrait(1))
+    with pytest.raises(InterruptedError):
+        client.fetch(batch.group, FACES, on_progress=stop)
+    assert "-changes/images/00000000.png" in caplog.text
+
+
 @pytest.mark.parametrize(
     "labelled, is_saved", [((), False), ((1,), False), ((0, 1), False), ((0, 1, 2), True)]
 )
