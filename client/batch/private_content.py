@@ -16,7 +16,7 @@ from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFi
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.secret_files import has_private_measurements
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
-from facechain.media.files.generator_file import trained_generator
+from facechain.media.files.generator_file import may_be_generator, trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.formats.identification import format_of
 from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
@@ -131,15 +131,21 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
 
 
 def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
-    """Examine the `.xmp` files and stage files inside an attachment. An archive with images cannot be attached."""
+    """Examine the `.xmp` files, stage files and generators inside an attachment. An archive with images cannot be attached."""
     from facechain.media.dataset.attachment_contents import packed_files
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar, private_in_sidecar
 
-    files = packed_files(name, file, lambda path: is_sidecar(path) or path.endswith(STAGE_FILE))
-    return PrivateContent.of(
-        (path, private_in(path, data) if STAGE_FILE in posixpath.basename(path) else private_in_sidecar(data))
-        for path, data in files
-    )
+    def is_wanted(path: str, start: bytes) -> bool:
+        return is_sidecar(path) or path.endswith(STAGE_FILE) or may_be_generator(start)
+
+    def examine(path: str, data: bytes) -> PrivateContent:
+        if STAGE_FILE in posixpath.basename(path):
+            return PrivateContent.of([(path, private_in(path, data))])
+        if may_be_generator(data):
+            return in_attached_generator(path, sha256(data), io.BytesIO(data))
+        return PrivateContent.of([(path, private_in_sidecar(data))])
+
+    return PrivateContent.of_all([examine(*member) for member in packed_files(name, file, is_wanted)])
 
 
 def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:

@@ -107,15 +107,15 @@ def is_packed(file: IO[bytes]) -> bool:
 
 
 def packed_files(
-    name: str, file: IO[bytes], is_wanted: Callable[[str], bool], depth: int = 0
+    name: str, file: IO[bytes], is_wanted: Callable[[str, bytes], bool], depth: int = 0
 ) -> Iterator[tuple[str, bytes]]:
     """Yield the path and the contents of the wanted files inside an attachment that `why_not_attached` accepts.
 
-    The paths start with the attachment's `name`.
+    The paths start with the attachment's `name`. `is_wanted` gets a file's path and its first bytes.
     """
     head = file.read(BLOCK_BYTES)
     if (members := _members("", file, head)) is None:
-        if depth and is_wanted(_COMPRESSED.sub("", name)):
+        if depth and is_wanted(_COMPRESSED.sub("", name), head):
             yield name, head + file.read(MAX_FILE_BYTES)
     elif depth <= MAX_NESTING:
         with suppress(*_ARCHIVE_ERRORS):

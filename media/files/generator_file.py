@@ -18,6 +18,8 @@ GENERATOR_BYTES_MIN: Final = 2**11
 
 _FORMATS: Final = ("facechain-generator-", "facechain-portraits-")
 _METADATA_BYTES_MAX: Final = 2**20
+_SAFETENSORS_HEADER: Final = b'{"'
+_ONNX_FIRST_FIELD: Final = b"\x08"
 _ONNX_METADATA: Final = re.compile(rb"\x0a\x09facechain\x12[\x80-\xff]{0,3}[\0-\x7f](?=\{)")
 """Precedes the value of the key `facechain` among the metadata, which is at the end of an ONNX file."""
 
@@ -39,14 +41,19 @@ def trained_generator(file: IO[bytes]) -> TrainedGenerator | None:
     return None
 
 
+def may_be_generator(start: bytes) -> bool:
+    """Return whether a file with these first bytes could be in the safetensors or the ONNX format."""
+    return start.startswith(_SAFETENSORS_HEADER, 8) or start.startswith(_ONNX_FIRST_FIELD)
+
+
 def _metadata(file: IO[bytes]) -> str:
     """Return a text that begins with facechain's metadata, or an empty one."""
     start = file.read(10)
-    if start[8:] == b'{"':
+    if start[8:] == _SAFETENSORS_HEADER:
         size_bytes = min(int.from_bytes(start[:8], "little"), _METADATA_BYTES_MAX)
         file.seek(8)
         return str(parse_json(file.read(size_bytes))["__metadata__"]["facechain"])
-    if not start.startswith(b"\x08"):  # the first field of an ONNX file
+    if not start.startswith(_ONNX_FIRST_FIELD):
         return ""
     file.seek(max(0, file.seek(0, 2) - _METADATA_BYTES_MAX))
     found = _ONNX_METADATA.search(end := file.read())

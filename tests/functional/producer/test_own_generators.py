@@ -194,13 +194,14 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
     said(WAYS[0].format(shutil.make_archive("made/built-in", "zip", "built-in")))
 
 
-@pytest.mark.parametrize("attached", ["faces", "generator", "onnx"])
+@pytest.mark.parametrize("attached", ["faces", "generator", "onnx", "zip", "gztar"])
 def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
     said(TRAIN)
     write_tree("set", {"faces/1.png": image(1), "masks/1.png": image(2)})
     said("generate --count 1 --out set/built-in")
     for generator in GENERATORS:
         shutil.copy(generator.file, "set")
+    shutil.make_archive("set/shipped", "zip", PORTRAITS.file.parent, PORTRAITS.file.name)
     submit = "submit --batch set --publish-folder --register faces --key sam --yes"
     said(submit)
     write_tree("set", {"faces/2.png": image(3)})
@@ -208,12 +209,26 @@ def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
         said("generate --generator run --count 1 --out set/raw")
     elif attached == "generator":
         shutil.copy("run/generator.safetensors", "set/raw.bin")
+    elif attached != "onnx":
+        shutil.copy("run/generator.safetensors", "weights.bin")
+        shutil.make_archive("set/raw", attached, ".", "weights.bin")
     else:  # another producer's name gives the file another hash
         Path("set/raw.onnx").write_bytes(PORTRAITS.file.read_bytes() + b"\x12\x01x")
     assert "set/raw" in said(submit, 5)
     said(f"{submit} --no-objects")
     assert "--disclose unfiltered" in said("submit --batch set --upload-only --key sam --yes", 5)
     said(f"{submit} --disclose unfiltered")
+
+
+def test_a_private_generator_in_an_archive_is_refused_after_its_gaps(said):
+    said(f"{TRAIN} --dp-epsilon 9")
+    shutil.make_archive(
+        write_tree("set", {"1.png": image(1)}) / "model", "zip", "run", "generator.safetensors"
+    )
+    attach = "submit --batch set --publish-folder --key sam --yes"
+    said(f"{attach} --dry-run")
+    said(f"{PRODUCE} --out gaps --reference faces --yes")
+    assert "--disclose unfiltered" in said(attach, 5)
 
 
 @pytest.mark.parametrize("is_attached", [False, True])
