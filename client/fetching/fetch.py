@@ -186,7 +186,8 @@ async def _fetch(
     await _refuse_withdrawn(folder, batch, nodes)
     # 2. Claim the folder.
     link = str(await batch_link(nodes.client, batch.id))
-    with closing(WrittenFiles(request.records, batch.id)) as written:
+    changes = ReadersChanges(folder)
+    with closing(WrittenFiles(request.records, batch.id)) as written, changes.logged_on_failure():
         tree = await find_authors_folder(nodes, folder, written)
         if request.only:
             await in_thread(_choose, tree, request.only)
@@ -199,17 +200,17 @@ async def _fetch(
             fetched = await _fill_tree(folder, nodes, tree, count=count, on_progress=on_progress)
         else:
             fetched = tree.added_to(
-                await _fill(folder, batch, nodes, link=link, count=count, on_progress=on_progress)
+                await _fill(folder, batch, nodes, changes, link=link, count=count, on_progress=on_progress)
             )
         if request.include_model:
             fetched = await with_model(nodes, fetched, written, on_progress)
+        newer = await newer_version(nodes.client, batch.parts[0].id)
     if written.error is not None:
         warnings.append(
             f"cannot record which files were written ({written.error.strerror}), so a later fetch will "
             "treat them as your own and will not delete withdrawn images. To avoid this, fetch into a new "
             "folder with a writable --data-dir"
         )
-    newer = await newer_version(nodes.client, batch.parts[0].id)
     return replace(fetched, warnings=(*fetched.warnings, *warnings), newer_version=newer)
 
 
@@ -305,7 +306,11 @@ def restore_batch(
         ) from error
     link = _link_in(batch, [folder] if isinstance(proof, bytes) else [Path(proof).parent, folder])
     _prepare(folder, batch, link, count)
-    found = run_offline(_fill(folder, batch, None, link=link, count=count, on_progress=on_progress))
+    changes = ReadersChanges(folder)
+    with changes.logged_on_failure():
+        found = run_offline(
+            _fill(folder, batch, None, changes, link=link, count=count, on_progress=on_progress)
+        )
     return replace(found, network_from_link=there.source is not None and there.source.is_from_link)
 
 
@@ -347,6 +352,7 @@ async def _fill(
     folder: Path,
     batch: RegisteredBatch,
     nodes: FetchNodes | None,
+    changes: ReadersChanges,
     *,
     link: str | None,
     count: int | None,
@@ -355,8 +361,7 @@ async def _fill(
     images = await in_thread(lambda: list(batch.images()))
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     wanted = [image for image in images if image.stem not in gone]
-    changes = ReadersChanges(folder)
-    with _naming_bad_files(), changes.logged_on_failure():
+    with _naming_bad_files():
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted)), changes
         )
@@ -381,10 +386,11 @@ async def _fill(
                 changes.save_table(rows, removed)
             return texts
 
-        def describe() -> tuple[FetchedTexts, list[str]]:
+        def describe() -> FetchedTexts:
             files.sync()
             texts = texts_for(files.present)
-            return texts, save_texts(folder, texts)
+            changes.about_texts += save_texts(folder, texts)
+            return texts
 
         # An audit calls a file without its row altered, so an existing table gets the new rows first.
         has_table, expected = (folder / METADATA_FILE).exists(), files.expected_names(wanted)
@@ -399,11 +405,11 @@ async def _fill(
                 if has_table:  # `datasets` cannot load a row without its file
                     await in_thread(describe)
             raise
-        texts, kept = await in_thread(describe)
+        texts = await in_thread(describe)
     for written in (folder, folder / IMAGES):
         await in_thread(remove_leftovers_of_all_hosts, str(written))
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
-    kept += await in_thread(lambda: list(changes.warnings(gone)))
+    kept = await in_thread(lambda: list(changes.warnings(gone)))
     found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
     return _with_outcome(found, authors)
 

@@ -32,6 +32,8 @@ class ReadersChanges:
         whole = fetched if fetched.name not in {"", ".."} else fetched.resolve()
         self.folder = whole.with_name(f"{whole.name}-changes")
         self._saved: dict[Path, None] = {}
+        self.about_texts: list[str] = []
+        """The warnings about the card and the other texts, whose copies are saved inside the fetched folder."""
 
     def save(self, name: str, registered: bytes = b"") -> None:
         """Copy the file `name` of the fetched folder, unless it is missing or is only a damaged start of `registered`."""
@@ -71,8 +73,9 @@ class ReadersChanges:
 
     def warnings(self, gone: Collection[str]) -> Iterator[str]:
         """Say where this run's copies are, and name the earlier copies of the `gone` images."""
+        yield from self.about_texts
         if self._saved:
-            yield f"files that you changed were restored; your versions are saved as {_names(self._saved)}"
+            yield f"your versions of the files that you changed are saved as {_names(self._saved)}"
         if copies := [
             path for path in self.folder.glob(f"{IMAGES}/*") if path.stem.partition("-")[0] in gone
         ]:

@@ -127,12 +127,14 @@ def test_stopped_fetch_says_where_it_saved_the_readers_version(image_node, clien
         if done == 2:
             raise InterruptedError
 
-    batch = register(image_node, BATCH, 3)
+    batch, card = register(image_node, BATCH, 3), FACES / "README.md"
     client.fetch(batch.group, FACES, count=1)
     (FACES / "images/00000000.png").write_bytes(portrait(1))
+    card.write_text(card.read_text().replace("\n# ", "\n# Our copy of ", 1))
     with pytest.raises(InterruptedError):
         client.fetch(batch.group, FACES, on_progress=stop)
     assert "-changes/images/00000000.png" in caplog.text
+    assert "README-earlier-1.md" in caplog.text
 
 
 @pytest.mark.parametrize(
