@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -16,7 +15,7 @@ from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFi
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.secret_files import has_private_measurements
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
-from facechain.media.files.generator_file import may_be_generator, trained_generator
+from facechain.media.files.generator_file import ends_and_hash, may_be_generator, trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.formats.identification import format_of
 from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
@@ -135,17 +134,16 @@ def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
     from facechain.media.dataset.attachment_contents import packed_files
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar, private_in_sidecar
 
-    def is_wanted(path: str, start: bytes) -> bool:
-        return is_sidecar(path) or path.endswith(STAGE_FILE) or may_be_generator(start)
-
-    def examine(path: str, data: bytes) -> PrivateContent:
-        if STAGE_FILE in posixpath.basename(path):
-            return PrivateContent.of([(path, private_in(path, data))])
-        if may_be_generator(data):
-            return in_attached_generator(path, sha256(data), io.BytesIO(data))
-        return PrivateContent.of([(path, private_in_sidecar(data))])
-
-    return PrivateContent.of_all([examine(*member) for member in packed_files(name, file, is_wanted)])
+    found = []
+    for packed in packed_files(name, file):
+        if is_sidecar(packed.unpacked_path):
+            found.append(PrivateContent.of([(packed.path, private_in_sidecar(packed.read()))]))
+        elif packed.unpacked_path.endswith(STAGE_FILE):
+            found.append(PrivateContent.of([(packed.path, private_in(packed.path, packed.read()))]))
+        elif may_be_generator(packed.head):
+            ends, digest = ends_and_hash(packed.pieces())
+            found.append(in_attached_generator(packed.path, digest, io.BytesIO(ends)))
+    return PrivateContent.of_all(found)
 
 
 def search_files(path: Path, images: Collection[bytes], attached: Collection[bytes] = ()) -> PrivateContent:

@@ -283,7 +283,7 @@ def _hash_attachments(
 def _private_content(
     path: Path, source: FolderSource | ZipSource, attached: Sequence[str], digests: Mapping[str, bytes]
 ) -> Iterator[PrivateContent]:
-    """Examine the attached images, generators, stage files and `.xmp` files, also inside archives."""
+    """Examine the attached images, generators, stage files and `.xmp` files, and the files inside attached archives."""
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar
     from facechain.media.marks.origin_label import read_origin_label
 

@@ -15,8 +15,9 @@ import re
 import tarfile
 import zipfile
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import IO, Final, cast
@@ -106,23 +107,39 @@ def is_packed(file: IO[bytes]) -> bool:
     return _members("", file, head) is not None
 
 
-def packed_files(
-    name: str, file: IO[bytes], is_wanted: Callable[[str, bytes], bool], depth: int = 0
-) -> Iterator[tuple[str, bytes]]:
-    """Yield the path and the contents of the wanted files inside an attachment that `why_not_attached` accepts.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PackedFile:
+    """A file inside an attachment. It can be read once, and only until the next one is asked for."""
 
-    The paths start with the attachment's `name`. `is_wanted` gets a file's path and its first bytes.
-    """
+    path: str
+    """Starts with the attachment's name."""
+    head: bytes
+    rest: IO[bytes]
+
+    @property
+    def unpacked_path(self) -> str:
+        """The path without the suffix of a compressed file."""
+        return _COMPRESSED.sub("", self.path)
+
+    def read(self) -> bytes:
+        return self.head + self.rest.read(MAX_FILE_BYTES)
+
+    def pieces(self) -> Iterator[bytes]:
+        return chain((self.head,), pieces_of(self.rest))
+
+
+def packed_files(name: str, file: IO[bytes], depth: int = 0) -> Iterator[PackedFile]:
+    """Yield the files inside an attachment that `why_not_attached` accepts."""
     head = file.read(BLOCK_BYTES)
     if (members := _members("", file, head)) is None:
-        if depth and is_wanted(_COMPRESSED.sub("", name), head):
-            yield name, head + file.read(MAX_FILE_BYTES)
+        if depth:
+            yield PackedFile(path=name, head=head, rest=file)
     elif depth <= MAX_NESTING:
         with suppress(*_ARCHIVE_ERRORS):
             file.seek(0)
             for inner, member in members:
                 path = f"{name}/{inner.removeprefix('./')}" if inner else name
-                yield from packed_files(path, member, is_wanted, depth + 1)
+                yield from packed_files(path, member, depth + 1)
 
 
 class _Search:

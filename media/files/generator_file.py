@@ -5,8 +5,10 @@ Source: ``docs/formats.md``, section "Origin of files".
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import IO, Final
@@ -18,7 +20,8 @@ GENERATOR_BYTES_MIN: Final = 2**11
 
 _FORMATS: Final = ("facechain-generator-", "facechain-portraits-")
 _METADATA_BYTES_MAX: Final = 2**20
-_SAFETENSORS_HEADER: Final = b'{"'
+_SAFETENSORS_HEADER: Final = b'\0\0\0\0{"'
+"""The upper half of the header's length, and the start of the header."""
 _ONNX_FIRST_FIELD: Final = b"\x08"
 _ONNX_METADATA: Final = re.compile(rb"\x0a\x09facechain\x12[\x80-\xff]{0,3}[\0-\x7f](?=\{)")
 """Precedes the value of the key `facechain` among the metadata, which is at the end of an ONNX file."""
@@ -43,13 +46,25 @@ def trained_generator(file: IO[bytes]) -> TrainedGenerator | None:
 
 def may_be_generator(start: bytes) -> bool:
     """Return whether a file with these first bytes could be in the safetensors or the ONNX format."""
-    return start.startswith(_SAFETENSORS_HEADER, 8) or start.startswith(_ONNX_FIRST_FIELD)
+    return start.startswith(_SAFETENSORS_HEADER, 4) or start.startswith(_ONNX_FIRST_FIELD)
+
+
+def ends_and_hash(pieces: Iterable[bytes]) -> tuple[bytes, bytes]:
+    """Read a stream once. Return as much of its start and its end as `trained_generator` needs, and its SHA-256."""
+    start, end, state = b"", b"", hashlib.sha256()
+    for piece in pieces:
+        state.update(piece)
+        if len(start) < 8 + _METADATA_BYTES_MAX:
+            start += piece
+        else:
+            end = (end + piece)[-_METADATA_BYTES_MAX:]
+    return start + end, state.digest()
 
 
 def _metadata(file: IO[bytes]) -> str:
     """Return a text that begins with facechain's metadata, or an empty one."""
     start = file.read(10)
-    if start[8:] == _SAFETENSORS_HEADER:
+    if start[4:] == _SAFETENSORS_HEADER:
         size_bytes = min(int.from_bytes(start[:8], "little"), _METADATA_BYTES_MAX)
         file.seek(8)
         return str(parse_json(file.read(size_bytes))["__metadata__"]["facechain"])

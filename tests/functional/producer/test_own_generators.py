@@ -1,5 +1,6 @@
 """The gate refuses what could reveal the people on whom a generator was trained, and lets the usual way pass."""
 
+import gzip
 import json
 import shutil
 from contextlib import chdir, contextmanager, suppress
@@ -194,7 +195,7 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
     said(WAYS[0].format(shutil.make_archive("made/built-in", "zip", "built-in")))
 
 
-@pytest.mark.parametrize("attached", ["faces", "generator", "onnx", "zip", "gztar"])
+@pytest.mark.parametrize("attached", ["faces", "generator", "onnx", "zip", "gztar", "onnx.gz"])
 def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
     said(TRAIN)
     write_tree("set", {"faces/1.png": image(1), "masks/1.png": image(2)})
@@ -209,11 +210,12 @@ def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
         said("generate --generator run --count 1 --out set/raw")
     elif attached == "generator":
         shutil.copy("run/generator.safetensors", "set/raw.bin")
-    elif attached != "onnx":
+    elif attached in {"zip", "gztar"}:
         shutil.copy("run/generator.safetensors", "weights.bin")
         shutil.make_archive("set/raw", attached, ".", "weights.bin")
     else:  # another producer's name gives the file another hash
-        Path("set/raw.onnx").write_bytes(PORTRAITS.file.read_bytes() + b"\x12\x01x")
+        data = PORTRAITS.file.read_bytes() + b"\x12\x01x"
+        Path(f"set/raw.{attached}").write_bytes(data if attached == "onnx" else gzip.compress(data, 1))
     assert "set/raw" in said(submit, 5)
     said(f"{submit} --no-objects")
     assert "--disclose unfiltered" in said("submit --batch set --upload-only --key sam --yes", 5)
