@@ -48,6 +48,8 @@ class PrivateContent:
     """The names of the attached files that may be copies of training faces, or generators that can make such copies."""
     private_generators: frozenset[bytes] = frozenset()
     """The hashes of the attached generators that were trained with differential privacy."""
+    packed_private_generators: tuple[str, ...] = ()
+    """The names of such generators inside attachments. The outbox would have no record that they are public."""
 
     @classmethod
     def of(cls, found: Iterable[tuple[str, Iterable[str]]], crop_folders: tuple[str, ...] = ()) -> Self:
@@ -69,6 +71,9 @@ class PrivateContent:
             verdict=GeneratorVerdict.of_all(part.verdict for part in parts),
             unfiltered_attachments=tuple(name for part in parts for name in part.unfiltered_attachments),
             private_generators=frozenset(digest for part in parts for digest in part.private_generators),
+            packed_private_generators=tuple(
+                name for part in parts for name in part.packed_private_generators
+            ),
         )
 
     @property
@@ -142,7 +147,10 @@ def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
             found.append(PrivateContent.of([(packed.path, private_in(packed.path, packed.read()))]))
         elif may_be_generator(packed.head):
             ends, digest = ends_and_hash(packed.pieces())
-            found.append(in_attached_generator(packed.path, digest, io.BytesIO(ends)))
+            content = in_attached_generator(packed.path, digest, io.BytesIO(ends))
+            if content.private_generators:
+                content = PrivateContent(packed_private_generators=(packed.path,))
+            found.append(content)
     return PrivateContent.of_all(found)
 
 

@@ -103,6 +103,14 @@ def _other_reasons(batch: Candidate) -> Iterator[tuple[str, str]]:
             ),
             "move those files out of the folder",
         )
+    if batch.publishes_files and (names := batch.content.packed_private_generators):
+        yield (
+            (
+                "these private generators are compressed or inside an archive, so facechain could not stop a later "
+                f"batch from revealing their training faces: {join_names(names)}"
+            ),
+            "attach them unpacked",
+        )
     attached = {digest.hex() for digest in batch.content.private_generators}
     if batch.publishes_files and attached and _has_left_gaps(batch, attached):
         yield (

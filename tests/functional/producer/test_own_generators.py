@@ -222,15 +222,22 @@ def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
     said(f"{submit} --disclose unfiltered")
 
 
-def test_a_private_generator_in_an_archive_is_refused_after_its_gaps(said):
+def test_a_private_generator_must_be_attached_unpacked(said):
     said(f"{TRAIN} --dp-epsilon 9")
     shutil.make_archive(
         write_tree("set", {"1.png": image(1)}) / "model", "zip", "run", "generator.safetensors"
     )
     attach = "submit --batch set --publish-folder --key sam --yes"
-    said(f"{attach} --dry-run")
-    said(f"{PRODUCE} --out gaps --reference faces --yes")
-    assert "--disclose unfiltered" in said(attach, 5)
+    assert "attach them unpacked" in said(attach, 5)
+    said(f"{attach} --no-objects")
+    assert "set/model.zip/generator.safetensors" in said(
+        "submit --batch set --upload-only --key sam --yes", 5
+    )
+    shutil.unpack_archive("set/model.zip", "set")
+    Path("set/model.zip").unlink()
+    write_tree("set", {"2.png": image(2)})
+    said(attach)
+    assert "--disclose unfiltered" in said(f"{PRODUCE} --out gaps --reference faces --yes", 5)
 
 
 @pytest.mark.parametrize("is_attached", [False, True])
