@@ -1,7 +1,7 @@
 # Each target makes its own virtual environment (.venv) when it is missing or older than pyproject.toml or
 # constraints.txt, which says the version of every package in it: a new release of one changes nothing here.
-# Needs Python 3.11 or newer and a package index; nothing else. `make` alone lists the targets.
-#   PYTHON=…     the interpreter to make .venv with (default: the first of python3, python3.13 … that is 3.11 to 3.14)
+# Needs Python 3.14 or newer and a package index; nothing else. `make` alone lists the targets.
+#   PYTHON=…     the interpreter to make .venv with (default: the version in .python-version, or else python3)
 #   PIP_ARGS=…   more arguments for pip, for example another index with a smaller build of torch
 #   ARGS=…       more arguments for pytest (make test, make test-fast) or the demo (make demo)
 #   WORKERS=…    processes of make test (default: two more than there are cores, at most 8)
@@ -30,6 +30,8 @@ BIN := $(VENV)/bin
 LOWEST := .venv-lowest
 # The schemas of Kubernetes take 100 MB, so they stay out of the environment.
 SCHEMAS := build/kubernetes-validate
+# ONNX Runtime and Ray have no builds for a newer Python than this.
+PYTHON_VERSION := $(shell cat .python-version)
 PYTHON ?=
 PIP_ARGS ?=
 ARGS ?=
@@ -111,7 +113,7 @@ images: $(VENV)/.dev ## make the README's images again (needs Chromium); ONLY=�
 	@$(BIN)/python docs/site/readme_images.py $(ONLY)
 
 test-lowest: $(BIN)/uv ## a network, an audit, marking, detecting and anonymising with the lowest versions that pyproject.toml allows
-	@$(BIN)/uv venv --quiet --clear --no-project --python 3.11 $(LOWEST)
+	@$(BIN)/uv venv --quiet --clear --no-project --python $(BIN)/python $(LOWEST)
 	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct '.[c2pa,mining,pretrained]'
 	@$(LOWEST)/bin/python tests/lowest/check_lowest.py
 	@$(BIN)/uv pip install --quiet --python $(LOWEST) --resolution lowest-direct '.[heic]'
@@ -137,7 +139,7 @@ lint-systems: $(VENV)/.dev ## mypy --strict for macOS and for Windows (minutes t
 	done
 
 constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGES=… those alone. Then run make lint test
-	@$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --extra producer --extra dev \
+	@$(BIN)/uv pip compile --quiet --universal --python-version $(PYTHON_VERSION) --extra producer --extra dev \
 	  --no-annotate --custom-compile-command 'make constraints' --output-file constraints.txt \
 	  $(if $(PACKAGES),$(addprefix --upgrade-package=,$(PACKAGES)),--upgrade) pyproject.toml
 
@@ -205,23 +207,15 @@ clean: ## remove the virtual environment, builds and caches
 	@rm -rf $(VENV) .venv-* build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis
 	@find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +
 
-# A Python for which ONNX Runtime has wheels is preferred, as in the marker of pyproject.toml.
-HAS_ONNX_RUNTIME := import platform, sys; is_intel_mac = (sys.platform, platform.machine()) == ("darwin", "x86_64"); \
-  sys.exit(not (3, 11) <= sys.version_info < (3, 14 if is_intel_mac else 15))
-
 # What pip has to say goes to stderr: the last line of `make demo` on stdout is the demo's.
 $(VENV)/bin/python:
 	@python='$(PYTHON)'; \
-	if [ -z "$$python" ]; then \
-	  for name in python3 python3.13 python3.12 python3.11 python3.14; do \
-	    if "$$name" -c '$(HAS_ONNX_RUNTIME)' >/dev/null 2>&1; then python="$$name"; break; fi; \
-	  done; \
-	fi; \
+	if [ -z "$$python" ] && python$(PYTHON_VERSION) -c '' >/dev/null 2>&1; then python=python$(PYTHON_VERSION); fi; \
 	python="$${python:-python3}"; \
-	if ! "$$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
-	  echo "make: expected Python 3.11 or newer, got $$("$$python" --version 2>&1 || true); install it, or name one: make PYTHON=/path/to/python3.12 …" >&2; exit 1; \
+	if ! "$$python" -c 'import sys; sys.exit(sys.version_info < (3, 14))' >/dev/null 2>&1; then \
+	  echo "make: expected Python 3.14 or newer, got $$("$$python" --version 2>&1 || true); install it, or name one: make PYTHON=/path/to/python$(PYTHON_VERSION) …" >&2; exit 1; \
 	fi; \
-	"$$python" -c '$(HAS_ONNX_RUNTIME)' || echo "make: ONNX Runtime, which the demo and the tests need, may have no build for this Python; if so, run: make clean demo PYTHON=/path/to/python3.13" >&2; \
+	"$$python" -c 'import sys; sys.exit(sys.version_info >= (3, 15))' || echo "make: ONNX Runtime, which the demo and the tests need, may have no build for this Python; if so, run: make clean demo PYTHON=/path/to/python$(PYTHON_VERSION)" >&2; \
 	echo "make: creating $(VENV) with $$("$$python" --version)" >&2; \
 	"$$python" -m venv $(VENV) >&2 || { rm -rf $(VENV); \
 	  echo "make: expected a Python with the venv module; on Debian and Ubuntu: apt-get install python3-venv" >&2; exit 1; }

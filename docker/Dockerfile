@@ -6,9 +6,9 @@
 # With one volume, the generator is a whole single server (docs/single-server.md).
 # PIP_ARGS may name another index, for example one with a CPU-only torch.
 # The image's version names the commit, followed by `.unchecked`. To set it exactly, pass what `facechain --version`
-# prints as FACECHAIN_BUILD_VERSION. PYTHON_IMAGE needs Python 3.11 or newer, and apt-get for the producer.
+# prints as FACECHAIN_BUILD_VERSION. PYTHON_IMAGE needs Python 3.14, and apt-get for the producer.
 
-ARG PYTHON_IMAGE=python:3.12-slim-bookworm
+ARG PYTHON_IMAGE=python:3.14-slim-trixie
 
 FROM ${PYTHON_IMAGE} AS build
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PYTHONDONTWRITEBYTECODE=1

@@ -195,7 +195,7 @@ def _runtime_without_telemetry() -> ModuleType:
             "anonymising and for ONNX generators",
             advice=Step(f"install the package {listed} again; ", onnx_runtime_repair_advice())
             if listed
-            else "install the package onnxruntime; you may need Python 3.14 or older (3.13 on an Intel Mac), or to "
+            else "install the package onnxruntime; you may need Python 3.14, or to "
             "build it yourself if there is no wheel for your system",
         ) from error
     return runtime

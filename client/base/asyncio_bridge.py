@@ -169,7 +169,7 @@ def _run_loop(context: AbstractAsyncContextManager[object], ready: _Ready) -> No
             raise
         ready.set_exception(error)
     finally:
-        with suppress(RuntimeError):  # closing starts a thread, which Python 3.12 forbids at exit
+        with suppress(RuntimeError):  # closing starts a thread, which Python may forbid at exit
             runner.close()
 
 

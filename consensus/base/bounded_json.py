@@ -1,7 +1,6 @@
-"""Parses JSON from outside with one limit on its nesting, whichever Python runs.
+"""Parses JSON from outside with a fixed limit on its nesting.
 
-`json` gives up after about 1,000 levels on Python 3.11. On 3.14 it continues until the stack is full, so that
-the memory which a document can take would depend on `ulimit -s`.
+`json` continues until the stack is full, so the memory that a document can take would depend on `ulimit -s`.
 """
 
 from __future__ import annotations

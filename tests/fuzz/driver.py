@@ -175,7 +175,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if importlib.util.find_spec("atheris") is None:
         version = ".".join(map(str, sys.version_info[:3]))
         _tell(
-            "fuzz: expected atheris, which has wheels for CPython 3.11 to 3.13 on Linux x86-64, got none for "
+            "fuzz: expected atheris, which has wheels for CPython 3.14 on Linux x86-64, got none for "
             f"Python {version} here; the tests in tests/fuzz replay the corpus without it"
         )
         return 1

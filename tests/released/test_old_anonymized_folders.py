@@ -10,6 +10,7 @@ edited    a WebP whose tag was painted over in another program before a correcti
 """
 
 import json
+import shutil
 
 import numpy as np
 import pytest
@@ -17,14 +18,13 @@ import pytest
 from facechain.cli.anonymize.report import print_report
 from facechain.media.anonymization import anonymize_files
 from released.records import RELEASES
-from support.archives import unpack_tar
 from support.output_folder import FACES, TAG, photograph, shows, write_decisions
 from support.photographs import DETECTOR, opened
 
 
 @pytest.fixture
 def run(tmp_path):
-    unpack_tar(RELEASES["e04cdb3"] / "anonymized.tar.xz", tmp_path)
+    shutil.unpack_archive(RELEASES["e04cdb3"] / "anonymized.tar.xz", tmp_path)
 
     def continued(kind, action=None, review=None):
         folder = tmp_path / kind

@@ -12,7 +12,6 @@ from packaging.version import Version
 
 from facechain.node.wire.limits import MAX_USER_AGENT_BYTES
 from facechain.version import RELEASED
-from support.archives import unpack_tar
 
 ROOT = Path(__file__).parents[2]
 FILE = Path(".layout/facechain/version.py")
@@ -82,7 +81,7 @@ def test_a_shallow_clone_and_an_archive_have_the_version_of_the_commit(
     commit(checkout)
     git(tmp_path, "clone", "--quiet", "--depth=1", checkout.as_uri(), "shallow")
     git(checkout, "archive", "--output", str(tmp_path / "source.tar"), "HEAD")
-    unpack_tar(tmp_path / "source.tar", tmp_path / "archive")
+    shutil.unpack_archive(tmp_path / "source.tar", tmp_path / "archive")
     assert version(tmp_path / "shallow") == version(tmp_path / "archive") == version(checkout)
 
 

@@ -59,13 +59,12 @@ def test_ray_address_variable_is_the_default_for_the_option(options, cluster, tm
         ("linux", "x86_64", "3.14", True),
         ("linux", "x86_64", "3.15", False),
         ("win32", "AMD64", "3.15", False),
-        ("linux", "aarch64", "3.11", True),
+        ("linux", "aarch64", "3.14", True),
         ("win32", "AMD64", "3.14", True),
         ("darwin", "arm64", "3.14", True),
-        ("darwin", "x86_64", "3.13", True),
         ("darwin", "x86_64", "3.14", False),
-        ("linux", "armv7l", "3.11", False),
-        ("freebsd14", "amd64", "3.11", False),
+        ("linux", "armv7l", "3.14", False),
+        ("freebsd14", "amd64", "3.14", False),
     ],
 )
 def test_onnx_runtime_is_required_only_where_it_has_a_wheel(system, machine, python, has_wheel):

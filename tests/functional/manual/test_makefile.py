@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
+READ_BY_MAKE = ("Makefile", "pyproject.toml", "constraints.txt", ".python-version")
 OLD_PYTHON = """#!/bin/sh
 [ "$1" = --version ] && echo Python 3.9.1
 exit 1
@@ -42,22 +43,21 @@ def test_help_lists_every_target_that_is_no_file() -> None:
 def test_old_python_is_named_and_nothing_is_left_behind(tmp_path: Path, named: list[str]) -> None:
     programs = tmp_path / "bin"
     programs.mkdir()
-    for name in ("python3", "python3.11", "python3.12", "python3.13", "python3.14"):
+    for name in ("python3", "python3.14"):
         (programs / name).write_text(OLD_PYTHON)
         (programs / name).chmod(0o755)
-    shutil.copy(ROOT / "Makefile", tmp_path)
-    shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    shutil.copy(ROOT / "constraints.txt", tmp_path)
+    for name in READ_BY_MAKE:
+        shutil.copy(ROOT / name, tmp_path)
     done = make("demo", *named, cwd=tmp_path, path=f"{programs}:/usr/bin:/bin")
     assert done.returncode == 2
     assert done.stdout == ""
-    assert "expected Python 3.11 or newer, got Python 3.9.1; install it, or name one" in done.stderr
+    assert "expected Python 3.14 or newer, got Python 3.9.1; install it, or name one" in done.stderr
     assert not (tmp_path / ".venv").exists()
 
 
 def checkout_with(folder: Path, programs: dict[str, str]) -> str:
     """Copy the Makefile into `folder`, write these shell scripts there, and return a PATH that starts with it."""
-    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
+    for name in READ_BY_MAKE:
         shutil.copy(ROOT / name, folder)
     for name, script in programs.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -83,6 +83,6 @@ def test_a_python_that_has_onnx_runtime_is_preferred(tmp_path: Path) -> None:
         pretend = f'exec "{sys.executable}" -c "import sys; sys.version_info = (3, {minor}, 0); $2"'
         return f'[ "$1" = -c ] && {pretend}; echo Python 3.{minor}'
 
-    path = checkout_with(tmp_path, {"python3": python(15), "python3.13": python(13)})
-    assert "creating .venv with Python 3.13" in make(".venv/bin/python", cwd=tmp_path, path=path).stderr
+    path = checkout_with(tmp_path, {"python3": python(15), "python3.14": python(14)})
+    assert "creating .venv with Python 3.14" in make(".venv/bin/python", cwd=tmp_path, path=path).stderr
     assert "may have no build" in make(".venv/bin/python", "PYTHON=python3", cwd=tmp_path, path=path).stderr

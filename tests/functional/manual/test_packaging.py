@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -19,7 +20,6 @@ from packaging.version import Version
 
 import facechain
 from facechain.version import RELEASED
-from support.archives import unpack_tar
 from support.deadline import wait_until
 from support.environments import Environment, make_environment
 from support.ports import free_ports
@@ -147,7 +147,7 @@ def test_metadata_names_the_distribution_and_keeps_torch_out_of_the_base(wheel: 
 
 def test_sdist_builds_the_same_wheel(wheel: Path, tmp_path: Path) -> None:
     sdist = build("--sdist", source=ROOT, into=tmp_path / "sdist")
-    unpack_tar(sdist, tmp_path / "unpacked")
+    shutil.unpack_archive(sdist, tmp_path / "unpacked")
     (source,) = (tmp_path / "unpacked").iterdir()
     assert (source / "SECURITY.md").is_file()
     rebuilt = build("--wheel", source=source, into=tmp_path / "rebuilt")
