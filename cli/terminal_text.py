@@ -68,7 +68,7 @@ def terminal_width(stream: TextIO | None, *, is_limited: bool = True) -> int | N
         return None
     try:
         columns = os.get_terminal_size(stream.fileno()).columns or WIDTH
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return WIDTH
     return max(min(columns, WIDTH) if is_limited else columns, _WIDTH_MIN)
 

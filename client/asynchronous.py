@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self, TypeAlias
+from typing import TYPE_CHECKING, Final, Self
 
 from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
 from facechain.client.auditing.image.audit import Audit
@@ -82,16 +82,16 @@ WAIT_SECONDS: Final = DefaultTimeout(300)
 FILES_PER_SUBMISSION: Final = 5
 """A submission keeps two lock files open until it has its confirmations. The rest is left to the program."""
 
-Image: TypeAlias = Path | bytes | str
+type Image = Path | bytes | str
 """An image: its path, its bytes, or its pixel hash or file hash in hex.
 
 A string is never treated as a path, because in a web service it may be untrusted input.
 """
 
-Id: TypeAlias = bytes | str
+type Id = bytes | str
 """The id of a statement, a hash or a public key: 32 bytes, or 64 hex digits."""
 
-Images: TypeAlias = os.PathLike[str] | bytes | Iterable[Path | bytes]
+type Images = os.PathLike[str] | bytes | Iterable[Path | bytes]
 """A folder or zip archive of images, or one or several images given as paths or bytes."""
 
 
@@ -184,7 +184,7 @@ class AsyncNodeClient:
 
     def audit_many(
         self, images: AuditSource | Iterable[AuditSource], *, regenerate: bool | None = None
-    ) -> AsyncGenerator[Audited, None]:
+    ) -> AsyncGenerator[Audited]:
         """Audit folders, zip archives, files, bytes and hashes, and yield one result for each image, in order.
 
         An unreadable image yields a result with an error. Images are read ahead in the background. See
@@ -319,7 +319,7 @@ class AsyncNodeClient:
         on_left_out: Callable[[LeftOut], object] | None = None,
         upload: bool = False,
         regenerate: bool | None = None,
-    ) -> AsyncGenerator[Detected, None]:
+    ) -> AsyncGenerator[Detected]:
         """Check many images for signs of AI generation, as `detect` does, and yield a result for each.
 
         `images` may include folders, zip archives, files and bytes. `on_left_out` is called for each folder
@@ -941,7 +941,7 @@ class AsyncNodeClient:
 
     def events(
         self, *, statement: bytes | None = None, from_height: int | None = None
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """Yield a `TipEvent` for each block, a `ReceiptEvent` for each of its statements, and the node's other events.
 
         The client reconnects if the connection breaks, and then reports the blocks and reorganisations that it has

@@ -16,7 +16,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import (
@@ -58,7 +58,7 @@ KEY_TESTS_MAX: Final = 8
 _NO_KEY: Final = (CheckFailedError, RefusedError, NotFoundError)
 """The errors which mean that a key does not open one batch, the most telling first."""
 
-DecryptionKey: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
+type DecryptionKey = bytes | X25519PrivateKey | LedgerKey
 """A key that can decrypt a private batch's images.
 
 It is the batch's symmetric key as bytes, the private key of a viewer who was granted access, or the signing
@@ -232,7 +232,7 @@ async def granted_key(
         try:
             wrapped = bytes.fromhex(item.text("wrapped_key"))
             key = view_keys.unwrap(wrapped, viewer, about)
-        except (view_keys.WrappedKeyInvalid, ValueError):
+        except view_keys.WrappedKeyInvalid, ValueError:
             continue
         try:
             grant = await find_grant(client, item.hash("id"), network_id, height)
@@ -262,7 +262,7 @@ async def granted_key(
 
 async def open_images(
     client: NodeApi, batch: PrivateBatch, key: bytes, numbers: Iterable[int]
-) -> AsyncGenerator[DecryptedImage, None]:
+) -> AsyncGenerator[DecryptedImage]:
     """Fetch and decrypt the images at the positions `numbers` in a batch, and yield them in that order."""
     waiting = list(numbers)
     while waiting:
@@ -370,7 +370,7 @@ async def _test_key(
 
 async def _samples(
     client: NodeApi, batch: PrivateBatch, network_id: bytes
-) -> AsyncGenerator[tuple[PrivateBatch, list[int]], None]:
+) -> AsyncGenerator[tuple[PrivateBatch, list[int]]]:
     """Yield each part of a batch, beginning with `batch`, with the positions of a few images to test a key on."""
     yield batch, (await _remaining_images(client, batch))[:KEY_TESTS_MAX]
     for part_id in await _other_parts(client, batch):

@@ -124,7 +124,7 @@ class MarkDetector:
 
     async def detect_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
-    ) -> AsyncGenerator[Detected, None]:
+    ) -> AsyncGenerator[Detected]:
         """Check files, bytes, folders and archives for signs of AI generation, and yield a result for each image."""
         with self._regenerator() as regenerator:
             results = map_ahead(partial(self._regenerated, regenerator), self._check_each(given, on_left_out))
@@ -134,7 +134,7 @@ class MarkDetector:
 
     async def _check_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None
-    ) -> AsyncGenerator[Detected, None]:
+    ) -> AsyncGenerator[Detected]:
         files = _each_file(given, on_left_out)
         while (item := await in_thread(next, files, None)) is not None:
             name, data = item

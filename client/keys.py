@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import NotFoundError, RefusedError, UsageError
 from facechain.consensus.base.exit_codes import advice_of
@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
     from facechain.consensus.base.signing import LedgerKey
-
-_Key = TypeVar("_Key")
 
 
 def read_key(path: Path | str, passphrase: str | None = None) -> LedgerKey:
@@ -55,7 +53,7 @@ def read_view_key(path: Path | str, passphrase: str | None = None) -> X25519Priv
         raise NotFoundError(f"the view key {path} does not exist", advice="check the path") from error
 
 
-def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
+def _load_key[KeyT, Key](read: Callable[[Callable[[str], bytes]], KeyT], passphrase: str | None) -> KeyT:
     """Load a key by calling `read`, and convert any error about the key file to a `ClientError`.
 
     `read` is given a function that supplies `passphrase` if the file turns out to be encrypted.

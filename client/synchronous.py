@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Itera
 from concurrent.futures import CancelledError
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from facechain.client.base.blocking_wrapper import BlockingClient, blocking
 
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
     from .detecting import Detected
-
-ResultT = TypeVar("ResultT")
 
 
 class NodeClient(BlockingClient[AsyncNodeClient]):
@@ -79,7 +77,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     grant_view = blocking(AsyncNodeClient.grant_view)
     save_images = blocking(AsyncNodeClient.save_images)
 
-    def ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
+    def ask[ResultT](self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
         """Call a method of the low-level `NodeApi` and wait for it, as in `node.ask(lambda api: api.roles())`."""
 
         async def run() -> ResultT:
@@ -125,7 +123,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
             if self._thread is not None:
                 raise
 
-    def _iterate(self, items: AsyncGenerator[ResultT, None]) -> Iterator[ResultT]:
+    def _iterate[ResultT](self, items: AsyncGenerator[ResultT]) -> Iterator[ResultT]:
         """Iterate over an asynchronous generator from blocking code, by running it in the client's thread."""
 
         async def next_item() -> tuple[ResultT] | None:

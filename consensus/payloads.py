@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import lru_cache
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from facechain.consensus.base.encoding import (
     U8,
@@ -57,8 +57,6 @@ HASH_BYTES = 32
 PERCEPTUAL_BYTES = 32
 SIGNATURE_BYTES = 64
 
-_E = TypeVar("_E", bound=IntEnum)
-
 
 def _fields(data: bytes, name: str, size: int) -> list[Value]:
     return as_array(unpack(data, max_bytes=MAX_PAYLOAD_BYTES), name, size)
@@ -76,7 +74,7 @@ def _fields_with_addition(data: bytes, name: str, size: int) -> tuple[list[Value
     return as_array(value, name, size), []
 
 
-def _enum(kind: type[_E], value: Value, name: str) -> _E:
+def _enum[EnumT: IntEnum, E: IntEnum](kind: type[EnumT], value: Value, name: str) -> EnumT:
     number = as_uint(value, name, U8)
     try:
         return kind(number)
@@ -452,7 +450,7 @@ class ProtocolUpgrade:
         )
 
 
-AnyPayload: TypeAlias = (
+type AnyPayload = (
     ImageBatch
     | Stage
     | RoleProposal

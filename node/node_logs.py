@@ -150,7 +150,7 @@ class NonBlockingHandler(logging.Handler):
 def _standard_error_handler() -> logging.Handler:
     try:
         return NonBlockingHandler(sys.stderr.fileno(), encoding=sys.stderr.encoding)
-    except (AttributeError, OSError, ValueError):  # it is closed, or a program replaced it with a buffer
+    except AttributeError, OSError, ValueError:  # it is closed, or a program replaced it with a buffer
         return logging.StreamHandler(sys.stderr)
 
 

@@ -87,7 +87,7 @@ def lock_between_hosts(path: Path, *, wait: bool, mode: int) -> Iterator[None]:
                 descriptor = os.open(path, os.O_RDWR | os.O_CREAT, mode)
                 stack.callback(os.close, descriptor)
                 _lock_first_byte(descriptor, wait=wait)
-        except (BlockingIOError, FileNotFoundError):  # it is taken, or its holder has removed the folder
+        except BlockingIOError, FileNotFoundError:  # it is taken, or its holder has removed the folder
             raise
         except OSError:
             pass  # the file system has no such locks, or no room for the file
@@ -123,7 +123,7 @@ def _marker_file(path: Path, *, wait: bool) -> Iterator[None]:
         try:
             held = marker.open("xb")
             break
-        except (FileExistsError, PermissionError):  # the second while the file is being removed
+        except FileExistsError, PermissionError:  # the second while the file is being removed
             if not wait:
                 raise BlockingIOError(errno.EAGAIN, "locked by another process", str(path)) from None
             time.sleep(RETRY_SECONDS)

@@ -63,7 +63,9 @@ def escape_unwritable_output() -> None:
             stream.reconfigure(errors=_ESCAPE)
 
 
-def _escape(error: UnicodeError) -> tuple[str | bytes, int]:
+def _escape(
+    error: UnicodeEncodeError | UnicodeDecodeError | UnicodeTranslateError,
+) -> tuple[str | bytes, int]:
     """Write the undecodable bytes of a file name as they were, and escape any other character."""
     try:
         return codecs.lookup_error("surrogateescape")(error)

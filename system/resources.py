@@ -146,7 +146,7 @@ def set_malloc_options(settings: Iterable[tuple[int, int]]) -> bool:
 
     try:
         mallopt = ctypes.CDLL(None).mallopt
-    except (AttributeError, OSError, TypeError):  # Windows raises TypeError
+    except AttributeError, OSError, TypeError:  # Windows raises TypeError
         return False
     refused = [option for option, value in settings if mallopt(option, value) != 1]
     return not refused

@@ -39,6 +39,6 @@ def tcp_progress(connection: socket.socket) -> TcpProgress | None:
             info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONNECTION_INFO, _MACOS.size)
             unsent, sent, received = _MACOS.unpack(info)
             return TcpProgress(sent_bytes=sent, received_bytes=received, unsent_bytes=unsent)
-    except (AttributeError, OSError, struct.error):
+    except AttributeError, OSError, struct.error:
         pass
     return None

@@ -116,6 +116,6 @@ def _git(root: Path, *arguments: str) -> list[str]:
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
     try:
         done = subprocess.run([*git, *arguments], cwd=root, capture_output=True, text=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return []
     return done.stdout.splitlines()

@@ -199,7 +199,7 @@ def _check_passphrase(keystore: Keystore, name: str, passphrases: Passphrases, *
         return f"note: {unchecked}"
     try:
         keystore.open(name, passphrases.existing)
-    except (KeyRefused, UsageError):
+    except KeyRefused, UsageError:
         if is_required:
             raise
         return f"warning: the passphrase from {passphrases.source} is wrong for key {name}, so {unchecked}"

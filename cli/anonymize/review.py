@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.options import Command, file_option
+from facechain.cli.common.options import file_option
 from facechain.cli.common.output import say, say_left_out, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from facechain.system.data_dir import DataDir
 
 
-def review_options(command: Command) -> Command:
+def review_options[Command: Callable[..., object]](command: Command) -> Command:
     """Add `--review` and `--decisions`, the options with which a person corrects anonymised photographs."""
     command = file_option(
         "--decisions",

@@ -74,7 +74,7 @@ def _clustering(
     k_min_cluster_size: int,
     small_clusters: str,
     cluster_backend: str,
-) -> "ClusteringOptions":
+) -> ClusteringOptions:
     from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
     from facechain.gan.clusters.image_features import ClusterBy, FaceFraming
     from facechain.gan.clusters.kmeans import KMeansBackend

@@ -78,10 +78,10 @@ def load_faces(
     path: Path,
     resolution: int | None,
     *,
-    people: "PeopleRule | None" = None,
-    rules: "ReadingRules | None" = None,
+    people: PeopleRule | None = None,
+    rules: ReadingRules | None = None,
     quiet: bool = False,
-) -> "FaceSet":
+) -> FaceSet:
     """Load a data set of face images. Unless `quiet`, show a progress bar and report which images were skipped.
 
     By default, the loader guesses whether each subfolder holds the images of one person. If `people` is

@@ -173,7 +173,7 @@ def open_new_key(data_dir: DataDir, key: str, *, new: Passphrases, usual: Passph
             raise
     try:
         return open_key(data_dir, key, new)
-    except (KeyRefused, UsageError):
+    except KeyRefused, UsageError:
         with suppress(KeyRefused, UsageError):
             return open_key(data_dir, key, usual)
         raise

@@ -6,12 +6,13 @@ the variable that click derives from the command's name, such as FACECHAIN_KEY_N
 
 import inspect
 import os
+from annotationlib import Format
 from collections import Counter
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import wraps
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import click
 
@@ -24,8 +25,6 @@ from .path_types import PATH_OR_TEXT, PathType
 DEFAULT_WAIT_SECONDS: Final = 300.0
 _WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
 _OWN_API: Final = "facechain.own_api"
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 
 class LongNameOption(click.Option):
@@ -48,7 +47,8 @@ class ListOption(click.Option):
 
     def __init__(self, *arguments: Any, **settings: Any) -> None:
         """Take the arguments of `click.Option`, without `multiple`."""
-        super().__init__(*arguments, **(settings | {"multiple": True}))
+        settings["multiple"] = True
+        super().__init__(*arguments, **settings)
 
     def value_from_envvar(self, ctx: click.Context) -> list[str] | None:
         """Return the whole variable as the only value, or None if it is not set."""
@@ -56,7 +56,9 @@ class ListOption(click.Option):
         return None if value is None else [value]
 
 
-def list_option(*names: str, separator: str, **settings: Any) -> Callable[[Command], Command]:
+def list_option[Command: Callable[..., Any]](
+    *names: str, separator: str, **settings: Any
+) -> Callable[[Command], Command]:
     """Return a repeatable option for a list in a text. The command receives all texts joined by `separator`, or None."""
 
     def join(_context: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> str | None:
@@ -109,7 +111,8 @@ def bundle_options(
     argument `name`. By default, `options` are all parameters of `kind`. Put the decorator below the click
     options, directly above the command's function.
     """
-    options = options or tuple(inspect.signature(kind).parameters)
+    # The annotations may name classes that are too slow to import here.
+    options = options or tuple(inspect.signature(kind, annotation_format=Format.FORWARDREF).parameters)
 
     def gather(command: Callable[..., object]) -> Callable[..., object]:
         @wraps(command)
@@ -122,7 +125,7 @@ def bundle_options(
     return gather
 
 
-def add_options(command: Command, *options: Callable[[Any], Any]) -> Command:
+def add_options[Command: Callable[..., Any]](command: Command, *options: Callable[[Any], Any]) -> Command:
     """Apply the option decorators `options` to a command. Its help page lists them in the given order."""
     for option in reversed(options):
         command = option(command)
@@ -134,17 +137,23 @@ def examples(*lines: str) -> str:
     return "\n".join(("\b", "Examples:", *(f"  {line}" for line in lines)))
 
 
-def path_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
+def path_option[Command: Callable[..., Any]](
+    *names: str, exists: bool = False, **settings: Any
+) -> Callable[[Command], Command]:
     """Return a `click.option` whose value is the `Path` of a file or folder. With `exists`, it must exist."""
     return click.option(*names, type=PathType(exists=exists), **settings)
 
 
-def file_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
+def file_option[Command: Callable[..., Any]](
+    *names: str, exists: bool = False, **settings: Any
+) -> Callable[[Command], Command]:
     """Return a `click.option` whose value is the `Path` of a file. With `exists`, the file must exist."""
     return click.option(*names, type=PathType(exists=exists, dir_okay=False), **settings)
 
 
-def folder_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
+def folder_option[Command: Callable[..., Any]](
+    *names: str, exists: bool = False, **settings: Any
+) -> Callable[[Command], Command]:
     """Return a `click.option` whose value is the `Path` of a folder. With `exists`, the folder must exist."""
     return click.option(*names, type=PathType(exists=exists, file_okay=False), **settings)
 
@@ -153,7 +162,7 @@ def _to_data_dir(_context: click.Context, _parameter: click.Parameter, value: Pa
     return DataDir(root=default_data_dir() if value is None else value)
 
 
-def data_dir_option(command: Command) -> Command:
+def data_dir_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--data-dir`, passed to the command as `data_dir: DataDir`.
 
     If root runs the command on another user's directory, the new files in it go to that user.
@@ -161,12 +170,12 @@ def data_dir_option(command: Command) -> Command:
     return _data_dir_option(command, switch=False)
 
 
-def maintained_data_dir_option(command: Command) -> Command:
+def maintained_data_dir_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the option `--data-dir` to a maintenance command. If root runs it, it runs as the directory's owner instead."""
     return _data_dir_option(command, switch=True)
 
 
-def _data_dir_option(command: Command, *, switch: bool) -> Command:
+def _data_dir_option[Command: Callable[..., Any]](command: Command, *, switch: bool) -> Command:
     @wraps(command)
     def run(*arguments: object, data_dir: DataDir, **given: object) -> object:
         from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
@@ -183,7 +192,7 @@ def _data_dir_option(command: Command, *, switch: bool) -> Command:
     )(cast("Command", run))
 
 
-def node_settings_options(command: Command) -> Command:
+def node_settings_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--data-dir` and `--config`, which locate a node's settings. Both are passed as `Path | None`."""
     command = file_option("--config", help="Settings file (TOML).")(command)
     return folder_option(
@@ -194,7 +203,7 @@ def node_settings_options(command: Command) -> Command:
     )(command)
 
 
-def passphrase_file_option(command: Command) -> Command:
+def passphrase_file_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--passphrase-file`, passed to the command as `passphrase_file: Path | None`."""
     return file_option(
         "--passphrase-file",
@@ -206,7 +215,7 @@ def passphrase_file_option(command: Command) -> Command:
     )(command)
 
 
-def key_option(command: Command) -> Command:
+def key_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--key`, the name or file of the key to sign with. The command receives it as `key: str`.
 
     The command can load that key with `key_files_and_passphrases.open_key`.
@@ -232,7 +241,7 @@ usual_key_option = click.option(
 )
 
 
-def api_option(command: Command) -> Command:
+def api_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add the option `--api`, the node's URL, which the command receives as `api: str`.
 
     If neither the option nor its environment variable is set, and the command's data directory has a node,
@@ -294,7 +303,7 @@ def _timeout(context: click.Context, _: click.Parameter, seconds: float) -> floa
     )
 
 
-def wait_options(command: Command) -> Command:
+def wait_options[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--wait` and `--timeout`. The command receives `wait: int`, which may be `Wait.FINAL`, and `timeout: float`."""
     return add_options(
         command,
@@ -319,7 +328,7 @@ def wait_options(command: Command) -> Command:
     )
 
 
-def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]:
+def network_option[Command: Callable[..., Any]](*names: str, **settings: Any) -> Callable[[Command], Command]:
     """Return a `click.option` with which the user names the network to trust, by its genesis file or its id."""
     return click.option(
         *names,
@@ -331,7 +340,7 @@ def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]
     )
 
 
-def trust_network_option(command: Command) -> Command:
+def trust_network_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--trust-network`, the genesis file or id of the network that the user trusts.
 
     The command receives it as `trust_network: str | None`.
@@ -339,12 +348,12 @@ def trust_network_option(command: Command) -> Command:
     return network_option("--trust-network")(command)
 
 
-def json_option(command: Command) -> Command:
+def json_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--json`, passed to the command as `as_json: bool`."""
     return click.option("--json", "as_json", cls=LongNameOption, is_flag=True, help="Print JSON.")(command)
 
 
-def verbose_option(command: Command) -> Command:
+def verbose_option[Command: Callable[..., Any]](command: Command) -> Command:
     """Add `--verbose` to a command that checks evidence, passed to it as `verbose: bool`."""
     return click.option(
         "--verbose",
@@ -354,7 +363,9 @@ def verbose_option(command: Command) -> Command:
     )(command)
 
 
-def signing_options(command: Command, *, key: Callable[[Any], Any] = key_option) -> Command:
+def signing_options[Command: Callable[..., Any]](
+    command: Command, *, key: Callable[[Any], Any] = key_option
+) -> Command:
     """Add the options that every command needs to sign a statement and submit it to a node."""
     return add_options(
         command, key, passphrase_file_option, api_option, wait_options, data_dir_option, json_option

@@ -104,7 +104,7 @@ def notes_at_end() -> Callable[[str], None]:
     return note
 
 
-def say_left_out(left_out: "LeftOut") -> None:
+def say_left_out(left_out: LeftOut) -> None:
     """Report on stderr which files of a folder or archive were skipped in the search for images."""
     from facechain.media.files.image_finder import join_names
 

@@ -55,7 +55,7 @@ def until_stopped() -> Iterator[None]:
     def interrupt(*_: object) -> None:
         signal.raise_signal(signal.SIGINT)  # asyncio handles that one, and cancels its task in order
 
-    def repeat_if_ignored(ignored: "sys.UnraisableHookArgs") -> None:
+    def repeat_if_ignored(ignored: sys.UnraisableHookArgs) -> None:
         """Python ignores exceptions in finalisers and in this hook, so another thread must repeat the signal."""
         if not isinstance(ignored.exc_value, KeyboardInterrupt):
             report_ignored(ignored)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from facechain.media.dataset.folder_listing import Counted
     from facechain.system.data_dir import DataDir
 
-T = TypeVar("T")
 ROWS_ON_SCREEN = 15
 
 
@@ -62,7 +61,7 @@ class SubmissionTarget:
 
         return Outbox.of(self.data_dir)
 
-    def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
+    def ask[T](self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `action` with a client of the node, and return its result."""
         from facechain.client.base.api_tokens import ask_node
 
@@ -158,7 +157,7 @@ def in_this_thread() -> RunBlocking:
     """
     outside = signal.getsignal(signal.SIGINT)
 
-    async def run(function: Callable[..., T], /, *given: Any) -> T:
+    async def run[T](function: Callable[..., T], /, *given: Any) -> T:
         with ExitStack() as stack:
             with suppress(ValueError):  # only the main thread gets signals
                 stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, outside))

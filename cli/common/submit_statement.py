@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import click
 
@@ -38,8 +38,6 @@ if TYPE_CHECKING:
     from facechain.consensus.enums_and_permissions import Kind
     from facechain.consensus.payloads import AnyPayload
     from facechain.system.data_dir import DataDir
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +74,7 @@ class Signing:
             key=opened or self.open_key(), network_id=known_network(self.data_dir), outbox=self.outbox.root
         )
 
-    def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
+    def ask[T](self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `action` with a client of the node that `--api` names, and return its result.
 
         A node that has lost final blocks is not asked, because it may lack what the statement is about.
@@ -89,7 +87,7 @@ class Signing:
 
         return ask_node(self.api, self.data_dir, checked)
 
-    def ask_and_wait(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
+    def ask_and_wait[T](self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `ask`, and show on a terminal that the command waits for confirmations."""
         with bars() as progress:
             if self.wait:

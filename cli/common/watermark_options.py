@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -24,8 +24,6 @@ OPTION: Final = "--watermark"
 OWN: Final = "facechain"
 TRUSTMARK: Final = "trustmark"
 KINDS: Final = (OWN, TRUSTMARK)
-
-Command = TypeVar("Command", bound=Callable[..., object])
 
 
 class WatermarkCommand(SectionedCommand):
@@ -86,7 +84,7 @@ class WatermarkChoice:
         return BuiltInWatermarks() if self.watermark else None
 
 
-def trustmark_models_option(command: Command) -> Command:
+def trustmark_models_option[Command: Callable[..., object]](command: Command) -> Command:
     """Add the option `--trustmark-models`, the folder with the models for Adobe's TrustMark watermark.
 
     The command receives it as the argument `trustmark_models: Path | None`.

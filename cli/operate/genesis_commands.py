@@ -474,7 +474,7 @@ def _lines(document: GenesisDocument) -> list[str]:
 def _time(time_ms: int) -> str:
     try:
         return datetime.fromtimestamp(time_ms / 1_000, tz=UTC).isoformat(timespec="milliseconds")
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return f"{time_ms} ms, too large to show as a date"
 
 

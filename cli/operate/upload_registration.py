@@ -194,7 +194,7 @@ class MarkingClients:
         )
         try:
             queues = [(queue.count(), queue.oldest_ms()) for _, queue in open_queues(self._config.data_dir)]
-        except (OSError, ClientError):
+        except OSError, ClientError:
             return status(backlog=None, backlog_age_seconds=None)
         ages = (time.time() - oldest / 1_000 for _, oldest in queues if oldest is not None)
         return status(backlog=sum(count for count, _ in queues), backlog_age_seconds=max((0.0, *ages)))

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.output import emit_report, facts, say
 from facechain.cli.terminal_text import next_lines
@@ -34,7 +34,7 @@ from facechain.media.files.image_finder import SHOWN_MAX, join_names
 if TYPE_CHECKING:
     from facechain.consensus.audit.judgement import OtherNetwork
 
-Row: TypeAlias = tuple[str, object]
+type Row = tuple[str, object]
 
 ONLY_A_CLAIM: Final = (
     "The ledger proves who made this claim and when. It does not prove that the claim is true."

@@ -164,7 +164,7 @@ def _hash_of(read: Callable[[], bytes]) -> bytes | None:
     """Return a file's hash, or None if the file cannot be read. Its audit will then say why."""
     try:
         return file_hash(read())
-    except (OSError, FileRejected, UsageError):
+    except OSError, FileRejected, UsageError:
         return None
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 DIGITS = 4
 
 
-def trained_classifier_lines(result: "ExpressionResult") -> list[str]:
+def trained_classifier_lines(result: ExpressionResult) -> list[str]:
     """Return the result of a training run as text, with the accuracy for each class."""
     summary = (
         ("classifier", result.classifier),
@@ -30,7 +30,7 @@ def trained_classifier_lines(result: "ExpressionResult") -> list[str]:
     return [*facts(summary), "", *columns(("class", "accuracy"), classes)]
 
 
-def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClassifier") -> dict[str, Any]:
+def scores_content(scores: Scores, faces: LabelledFaces, loaded: LoadedClassifier) -> dict[str, Any]:
     """Return a classifier's evaluation as JSON, starting with the keys n, accuracy and macro_f1."""
     from facechain.gan.expression.dataset import PREPARATION, SELECTION
 
@@ -53,7 +53,7 @@ def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClas
     }
 
 
-def headline(scores: "Scores") -> dict[str, Any]:
+def headline(scores: Scores) -> dict[str, Any]:
     """Return an expression classifier's sample size, accuracy and macro-F1, the last two with 95% intervals."""
     return {
         "n": scores.n,
@@ -64,7 +64,7 @@ def headline(scores: "Scores") -> dict[str, Any]:
     }
 
 
-def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
+def score_lines(scores: Scores, content: dict[str, Any]) -> list[str]:
     """Return an expression classifier's scores as text: a row per expression, the confusion matrix and a summary."""
     names = [item.name for item in scores.per_class]
     classes = columns(
@@ -101,7 +101,7 @@ def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
     return [*classes, "", *confusion, "", *facts(summary)]
 
 
-def distribution_content(found: "Distribution", classifier: bytes, written: list[str]) -> dict[str, Any]:
+def distribution_content(found: Distribution, classifier: bytes, written: list[str]) -> dict[str, Any]:
     """Return the distribution of predicted facial expressions as JSON.
 
     `classifier` is the SHA-256 of the classifier's file. `written` lists the files that the command wrote.
@@ -126,7 +126,7 @@ def distribution_content(found: "Distribution", classifier: bytes, written: list
     }
 
 
-def distribution_lines(found: "Distribution", content: dict[str, Any]) -> list[str]:
+def distribution_lines(found: Distribution, content: dict[str, Any]) -> list[str]:
     """Return the distribution of predicted expressions as a text table with a summary."""
     table = columns(
         ("class", "mean probability", "95%", "most probable for", "share", "95%"),

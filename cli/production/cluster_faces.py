@@ -68,7 +68,7 @@ def cluster(
     *,
     images: Path,
     out: Path,
-    clustering: "ClusteringOptions",
+    clustering: ClusteringOptions,
     components: int,
     umap: bool,
     seed: str,
@@ -116,7 +116,7 @@ def cluster(
     emit(content, as_json=as_json, lines=lines)
 
 
-def _sort_into(folder: Path, images: Path, out: Path, options: "ClusteringOptions", *, as_json: bool) -> None:
+def _sort_into(folder: Path, images: Path, out: Path, options: ClusteringOptions, *, as_json: bool) -> None:
     """Sort `images` into the clusters that are saved in `folder`, and print how the two sets differ."""
     from facechain.gan.clusters.earlier_clusters import EarlierClusters
     from facechain.gan.clusters.share_comparison import check_comparison_folder, compare_shares
@@ -141,7 +141,7 @@ def _sort_into(folder: Path, images: Path, out: Path, options: "ClusteringOption
         say_warning(warning)
 
 
-def _open_images(images: Path) -> "StoredImages":
+def _open_images(images: Path) -> StoredImages:
     from facechain.gan.clusters.stored_images import open_stored_images
 
     with progress_bar(None, "decode") as advance:

@@ -88,7 +88,7 @@ def crop(
         raise UsageError(f"no usable face was found in {photos}")
 
 
-def _print(report: "CropReport", *, as_json: bool) -> None:
+def _print(report: CropReport, *, as_json: bool) -> None:
     from facechain.gan.data.identities import normalise_name
 
     named = [normalise_name(who) for who in report.people.values() if who]

@@ -210,15 +210,15 @@ class _Request:
     """The options that an evaluation of a generator shares with one of images."""
 
     data: Path
-    networks: "list[FeatureNetwork]"
-    options: "EvaluationOptions"
-    device: "Device"
+    networks: list[FeatureNetwork]
+    options: EvaluationOptions
+    device: Device
     device_option: str
     out: Path | None
     as_json: bool
     verbose: bool
 
-    def show(self, result: "Evaluation", subject: str) -> None:
+    def show(self, result: Evaluation, subject: str) -> None:
         lines = evaluation_lines(result, subject, verbose=self.verbose)
         emit(result.to_json(), as_json=self.as_json, lines=lines)
 
@@ -268,7 +268,7 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
     _say_next_step(source, loaded, as_read, request)
 
 
-def _registration(source: str | Path, loaded: "AnyGenerator", out: Path | None) -> str:
+def _registration(source: str | Path, loaded: AnyGenerator, out: Path | None) -> str:
     """Say whether an evaluation in `out` will be registered, and if not, how to get one that is."""
     from facechain.gan.faces.load_generator import file_format
     from facechain.gan.metrics.merge_evaluations import is_registered_from
@@ -294,7 +294,7 @@ def _registration(source: str | Path, loaded: "AnyGenerator", out: Path | None) 
     return Step(f"{start}. To register one with the next batch, ", changed_command({"--out": str(folder)}))
 
 
-def _say_next_step(source: str | Path, loaded: "AnyGenerator", faces: "FaceSet", request: _Request) -> None:
+def _say_next_step(source: str | Path, loaded: AnyGenerator, faces: FaceSet, request: _Request) -> None:
     from facechain.consensus.enums_and_permissions import StageType
     from facechain.gan.faces.load_generator import BUILT_IN, records_of
     from facechain.gan.faces.measurements import with_measurements
@@ -395,7 +395,7 @@ def _secret() -> bytes:
 
 
 def _held_out_share(
-    loaded: "AnyGenerator", faces: "FaceSet", share: float, earlier: dict[str, Any] | None
+    loaded: AnyGenerator, faces: FaceSet, share: float, earlier: dict[str, Any] | None
 ) -> float:
     """Return the share of people to compare with, and warn if it is not the one that the user typed."""
     from facechain.gan.metrics.merge_evaluations import earlier_share

@@ -199,7 +199,7 @@ def _warn_of_only_answer(answer: str | None) -> None:
         )
 
 
-def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionConfig":
+def _resolve(preset: str, *, seed: int, **given: float | None) -> ExpressionConfig:
     """Return the training settings for the expression classifier: the preset named `preset`, with the user's changes.
 
     `seed` always replaces the preset's seed. Each value in `given` replaces the setting of that name, unless
@@ -211,7 +211,7 @@ def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionCon
     return dataclasses.replace(find_preset(preset), seed=seed, **changes)
 
 
-def _run(run: "ExpressionRun", checkpoint_images: int) -> "ExpressionResult":
+def _run(run: ExpressionRun, checkpoint_images: int) -> ExpressionResult:
     from facechain.gan.training.checkpoint_interval import save_checkpoint_interval
 
     save_checkpoint_interval(run.folder, checkpoint_images)
@@ -300,7 +300,7 @@ def evaluate(
 
 
 def _without_copies(
-    faces: "LabelledFaces", chosen: "LabelledFaces", probabilities: "Probabilities"
+    faces: LabelledFaces, chosen: LabelledFaces, probabilities: Probabilities
 ) -> dict[str, Any]:
     """Score the expression classifier again, without the test images that are exact copies of training images.
 
@@ -323,7 +323,7 @@ def emit_line(content: dict[str, Any]) -> None:
     show_json(content)
 
 
-def _choose(faces: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
+def _choose(faces: LabelledFaces, usages: tuple[str, ...]) -> LabelledFaces:
     from facechain.gan.expression.labels import TRAINING, USAGES, usage_of
 
     counts = faces.usage_counts()
@@ -425,7 +425,7 @@ def _annotation_path(images: tuple[Path, ...]) -> Path:
     return images[0] / EXPRESSIONS_FILE
 
 
-def _show_table(table: "ExpressionTable", written: list[str], *, as_json: bool) -> None:
+def _show_table(table: ExpressionTable, written: list[str], *, as_json: bool) -> None:
     from facechain.gan.expression.distribution import distribution
 
     summary = distribution(table.probabilities())
@@ -433,15 +433,15 @@ def _show_table(table: "ExpressionTable", written: list[str], *, as_json: bool) 
     emit(content, as_json=as_json, lines=distribution_lines(summary, content))
 
 
-def _open_classifier(path: Path | None) -> "LoadedClassifier":
+def _open_classifier(path: Path | None) -> LoadedClassifier:
     from facechain.gan.expression.checkpoints import load_classifier
 
     return load_classifier(path)
 
 
 def _load(
-    path: Path, resolution: int, *, rules: "ReadingRules | None", for_training: bool = False
-) -> "LabelledFaces":
+    path: Path, resolution: int, *, rules: ReadingRules | None, for_training: bool = False
+) -> LabelledFaces:
     from facechain.gan.data.reading_rules import LATEST_RULES
     from facechain.gan.expression.dataset import open_faces, with_selection
 
@@ -455,7 +455,7 @@ def _load(
     return faces
 
 
-def _predict(loaded: "LoadedClassifier", faces: "LabelledFaces", device: str) -> "Probabilities":
+def _predict(loaded: LoadedClassifier, faces: LabelledFaces, device: str) -> Probabilities:
     from facechain.gan.device import open_device
     from facechain.gan.expression.inference import predict as probabilities_of
 

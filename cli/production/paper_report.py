@@ -127,7 +127,7 @@ def report(
         say_next(f"open {out} in a browser")
 
 
-def _held_out_faces(run: Path, faces: Path) -> "Pixels":
+def _held_out_faces(run: Path, faces: Path) -> Pixels:
     """Return photographs of the people who were held out from training, each of a different person if possible."""
     from facechain.gan.faces.load_generator import open_generator, rules_of_generator
     from facechain.gan.report.held_out_faces import pick_held_out_faces
@@ -137,7 +137,7 @@ def _held_out_faces(run: Path, faces: Path) -> "Pixels":
     )
 
 
-def mine_blocks(count: int) -> "MinedBlocks":
+def mine_blocks(count: int) -> MinedBlocks:
     """Mine `count` block headers as a benchmark, to compare the time with the one in the PPSA-GAN paper.
 
     The difficulty is the paper's: a hash with four leading hex zeros. The blocks have no bodies and are not

@@ -1,6 +1,7 @@
 """Defines `facechain privacy-report`, and the differential privacy options of `facechain train`."""
 
 import dataclasses
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -9,7 +10,6 @@ import click
 from facechain.cli.common.generator_choice import is_given
 from facechain.cli.common.generator_options import device_option, load_faces
 from facechain.cli.common.options import (
-    Command,
     LongNameOption,
     add_options,
     data_dir_option,
@@ -37,7 +37,7 @@ _FOR_RUNS = ("generated", "probes", "verifier")
 _FOR_SETS = ("sheet", "folders_are_people")
 
 
-def dp_options(command: Command) -> Command:
+def dp_options[Command: Callable[..., object]](command: Command) -> Command:
     """Add the options for training with differential privacy: `--dp-epsilon`, `--dp-delta` and `--dp-unit`.
 
     The command receives them as three keyword arguments.
@@ -67,8 +67,8 @@ def dp_options(command: Command) -> Command:
 
 
 def with_privacy(
-    config: "TrainingConfig", *, epsilon: float | None, delta: float | None, unit: str | None
-) -> "TrainingConfig":
+    config: TrainingConfig, *, epsilon: float | None, delta: float | None, unit: str | None
+) -> TrainingConfig:
     """Return `config` set up for differential privacy with `epsilon` and `delta`, or unchanged without `epsilon`.
 
     `unit` says what is protected: one image, or all images of one person. Raises UsageError if `delta` or
@@ -86,7 +86,7 @@ def with_privacy(
     return dataclasses.replace(config, privacy=privacy)
 
 
-def made_private(config: "TrainingConfig", *, lists_changes: bool = True) -> "TrainingConfig":
+def made_private(config: TrainingConfig, *, lists_changes: bool = True) -> TrainingConfig:
     """Return `config` without the features that training with differential privacy cannot use.
 
     The changes are listed on stderr, or only mentioned if `lists_changes` is False. If `config` does not ask for
@@ -199,7 +199,7 @@ def privacy_report(
     false_match_rate: float,
     verifier: bool,
     device: str,
-    data_dir: "DataDir",
+    data_dir: DataDir,
     as_json: bool,
     verbose: bool = False,
 ) -> None:

@@ -166,7 +166,7 @@ def _keep_producing(
 
 
 def _pass_gate_early(
-    producer: "BatchProducer",
+    producer: BatchProducer,
     target: SubmissionTarget,
     disclose: frozenset[str],
     out: Path | None,
@@ -220,13 +220,13 @@ def _folder_of_title(title: str | None) -> Path:
 @contextmanager
 def _open_producer(
     options: ProducerOptions,
-    data_dir: "DataDir",
+    data_dir: DataDir,
     key: str | None,
     out: Path,
     schedule: Schedule,
     *,
     api: str | None = None,
-) -> "Iterator[BatchProducer]":
+) -> Iterator[BatchProducer]:
     """Open the producer, and show progress while its release filter is built."""
     options = replace(options, store_url=schedule.store_url(options.store_url))
     with advising_commands():

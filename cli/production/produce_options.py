@@ -102,8 +102,8 @@ class ProducerOptions:
     cluster: EngineOptions
     expression: bool
     is_marked: bool
-    watermark: "WatermarkChoice"
-    mark_signer: "MarkSigner"
+    watermark: WatermarkChoice
+    mark_signer: MarkSigner
 
     def of_one_batch(self) -> dict[str, bool]:
         """Map each option that applies only to a single batch to whether the user gave it.
@@ -118,8 +118,8 @@ class ProducerOptions:
         }
 
     def setup(
-        self, data_dir: "DataDir", key: str | None, *, api: str | None, begun_with: str | None
-    ) -> "ProducerSetup":
+        self, data_dir: DataDir, key: str | None, *, api: str | None, begun_with: str | None
+    ) -> ProducerSetup:
         """Open the source of the images, and return the producer's settings.
 
         `begun_with` is the SHA-256 of the generator of a stopped run. The node at `api` is asked about the seed.
@@ -158,12 +158,12 @@ def _batch(*, count: int, **options: Any) -> SubmittedBatchOptions:
 
 
 def _marker(
-    signer: "MarkSigner",
-    source: "BatchSource",
-    data_dir: "DataDir",
+    signer: MarkSigner,
+    source: BatchSource,
+    data_dir: DataDir,
     key: str | None,
-    watermarks: "Watermarks | None",
-) -> "AbstractContextManager[Marker]":
+    watermarks: Watermarks | None,
+) -> AbstractContextManager[Marker]:
     """Open the object that adds signed Content Credentials (a C2PA manifest) to each generated image.
 
     The manifests name the network, the author's key and the generator.
@@ -176,9 +176,7 @@ def _marker(
     return open_marker(signer, origin, data_dir, watermarks)
 
 
-def check_options(
-    batch: SubmittedBatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir"
-) -> None:
+def check_options(batch: SubmittedBatchOptions, *, submit: bool, key: str | None, data_dir: DataDir) -> None:
     """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
     from facechain.gan.provenance_records import is_statement_id
 

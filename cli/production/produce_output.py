@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from facechain.gan.batch.producer import BatchProducer
 
 
-def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
+def print_warnings(producer: BatchProducer, out: Path) -> list[str]:
     """Print a summary of the reference faces and any warnings about the batch `out`, and return the warnings."""
     reference = producer.description.reference
     if reference is None or producer.release_filter is None:
@@ -38,27 +38,27 @@ def print_warnings(producer: "BatchProducer", out: Path) -> list[str]:
     return warnings
 
 
-def _is_built_in(producer: "BatchProducer") -> bool:
+def _is_built_in(producer: BatchProducer) -> bool:
     generator = producer.source.generator
     return generator is not None and built_in_generator(generator.digest) is not None
 
 
-def _seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> str | None:
+def _seed_file(producer: BatchProducer, batch: ProducedBatch) -> str | None:
     if batch.seed is None or producer.description.options.public or not producer.seeds.has(batch.seed):
         return None
     return str(producer.seeds.seed_file(batch.seed))
 
 
-def say_seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> None:
+def say_seed_file(producer: BatchProducer, batch: ProducedBatch) -> None:
     """Say where the seed of a private batch is kept."""
     if seed_file := _seed_file(producer, batch):
         say(f"the seed of this private batch is kept in {seed_file}")
 
 
 def print_batch(
-    producer: "BatchProducer",
-    batch: "ProducedBatch",
-    receipt: "SubmissionReceipt | None",
+    producer: BatchProducer,
+    batch: ProducedBatch,
+    receipt: SubmissionReceipt | None,
     warnings: list[str],
     *,
     cluster_sizes: Sequence[int],
@@ -108,9 +108,9 @@ def _clusters_text(folder: Path, sizes: Sequence[int]) -> str:
 
 
 def _full_lines(
-    producer: "BatchProducer",
-    batch: "ProducedBatch",
-    receipt: "SubmissionReceipt | None",
+    producer: BatchProducer,
+    batch: ProducedBatch,
+    receipt: SubmissionReceipt | None,
     result: dict[str, object],
 ) -> list[str]:
     shown = result | {"withheld": batch.withheld or None, "terms": batch.terms}
@@ -128,7 +128,7 @@ def _full_lines(
 
 
 def _brief_lines(
-    producer: "BatchProducer", batch: "ProducedBatch", receipt: "SubmissionReceipt | None", clusters: str
+    producer: BatchProducer, batch: ProducedBatch, receipt: SubmissionReceipt | None, clusters: str
 ) -> list[str]:
     rows: list[tuple[str, object]] = [("terms", batch.terms or "not stated")]
     counts = {

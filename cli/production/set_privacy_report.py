@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from facechain.system.data_dir import DataDir
 
 
-def default_sheet(data_dir: "DataDir", images: Path) -> Path:
+def default_sheet(data_dir: DataDir, images: Path) -> Path:
     """Return a place in the data directory for the sheet of the set `images`. Each set has its own."""
     from facechain.gan.privacy.pair_sheet import FOLDER
 
@@ -73,7 +73,7 @@ def check_set(
         )
 
 
-def _lines(report: "SetReport", *, verbose: bool) -> list[str]:
+def _lines(report: SetReport, *, verbose: bool) -> list[str]:
     rows = [
         (
             pair.image,
@@ -109,7 +109,7 @@ def _lines(report: "SetReport", *, verbose: bool) -> list[str]:
     ]
 
 
-def _verdict(report: "SetReport") -> str:
+def _verdict(report: SetReport) -> str:
     copies = sum(pair.by == "pixels" for pair in report.matches)
     if report.is_above_chance:
         return "The set matches real people more often than chance explains."
@@ -121,10 +121,10 @@ def _verdict(report: "SetReport") -> str:
     return "The set's share of matches is not clearly above chance. A single match may still be real, so look at the sheet."
 
 
-def _people_lines(people: "PeopleReport") -> list[str]:
+def _people_lines(people: PeopleReport) -> list[str]:
     from facechain.gan.recognition.real_people import VERIFICATION_RATE
 
-    def row(name: str, group: "Separation") -> tuple[str, ...]:
+    def row(name: str, group: Separation) -> tuple[str, ...]:
         return name, f"{group.people:,}", _share(group.same_person), _share(group.different_people)
 
     tone = "skin tone" if people.is_tone_labelled else "measured skin tone"
@@ -140,7 +140,7 @@ def _people_lines(people: "PeopleReport") -> list[str]:
     ]
 
 
-def _share(share: "Share") -> str:
+def _share(share: Share) -> str:
     return (
         "not measured" if share.rate is None else f"{share.rate:.2%} ({share.matches:,} of {share.total:,})"
     )

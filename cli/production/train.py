@@ -107,7 +107,7 @@ class _RecipeOptions:
     dp_delta: float | None
     dp_unit: str | None
 
-    def config(self) -> "TrainingConfig":
+    def config(self) -> TrainingConfig:
         from facechain.gan.data.identities import PeopleRule
         from facechain.gan.model.presets import find_preset
 
@@ -118,9 +118,7 @@ class _RecipeOptions:
             chosen = dataclasses.replace(chosen, total_images=self.images)
         return with_privacy(chosen, epsilon=self.dp_epsilon, delta=self.dp_delta, unit=self.dp_unit)
 
-    def changed_config(
-        self, weights: "StartingWeights | None", assignments: tuple[str, ...]
-    ) -> "TrainingConfig":
+    def changed_config(self, weights: StartingWeights | None, assignments: tuple[str, ...]) -> TrainingConfig:
         """Return `config` for these starting weights, with the assignments of `--set`."""
         from facechain.gan.model.config import override
 
@@ -332,7 +330,7 @@ def _device_for_dry_run(name: str) -> str:
 def _rehearse(
     options: TrainingAdvice,
     scratch: Path,
-    weights: "StartingWeights | None",
+    weights: StartingWeights | None,
     evaluate: int,
     *,
     resume: bool,
@@ -371,12 +369,12 @@ def _rehearse(
 
 def _open_run(
     options: TrainingAdvice,
-    group: "ProcessGroup",
-    weights: "StartingWeights | None",
+    group: ProcessGroup,
+    weights: StartingWeights | None,
     *,
     resume: bool,
     compiled: bool,
-) -> "tuple[TrainingRun, FaceSet]":
+) -> tuple[TrainingRun, FaceSet]:
     """Load the faces, and open a new or resumed run on them."""
     from facechain.gan.data.reading_rules import rules_to_train
     from facechain.gan.device import open_device
@@ -398,16 +396,16 @@ def _open_run(
 
 
 def _run_maker(
-    config: "TrainingConfig",
+    config: TrainingConfig,
     out: Path,
     data: Path,
-    faces: "FaceSet",
+    faces: FaceSet,
     detector: Path | None,
     *,
-    device: "Device",
-    group: "ProcessGroup",
+    device: Device,
+    group: ProcessGroup,
     resume: bool,
-) -> "Callable[..., TrainingRun]":
+) -> Callable[..., TrainingRun]:
     """Return the constructor of the run that `config` needs. A portrait generator's faces are labelled first."""
     from facechain.gan.model.checkpoints import state_to_resume
     from facechain.gan.model.config import Family
@@ -432,7 +430,7 @@ def _run_maker(
 
 
 @contextmanager
-def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
+def _group(out: Path, device: str) -> Iterator[ProcessGroup]:
     """Yield the group of processes that train together, which without `torchrun` is only this one.
 
     The first process (rank 0) also locks the output folder `out` against other training runs. Errors of the GPU or
@@ -450,7 +448,7 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
 
 
 def _finish(
-    run: "TrainingRun", faces: "FaceSet", advice: TrainingAdvice, evaluate: int, *, as_json: bool
+    run: TrainingRun, faces: FaceSet, advice: TrainingAdvice, evaluate: int, *, as_json: bool
 ) -> bool:
     """Train the generator, print the results, and return False if training was interrupted.
 
@@ -495,7 +493,7 @@ def _finish(
     return is_done
 
 
-def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice, run: "TrainingRun", faces: "FaceSet") -> None:
+def _say_verdict(verdict: RunVerdict, advice: TrainingAdvice, run: TrainingRun, faces: FaceSet) -> None:
     """Print the verdict on a finished training run, and the commands that the user can run next."""
     from facechain.gan.report.run_commands import RunCommands
     from facechain.gan.training.run_verdict import FEW_FACES
@@ -518,7 +516,7 @@ def _say_verdict(verdict: "RunVerdict", advice: TrainingAdvice, run: "TrainingRu
 
 
 def _report_ignored_options(
-    own: "ResumedSettings", weights: "StartingWeights | None", assignments: tuple[str, ...]
+    own: ResumedSettings, weights: StartingWeights | None, assignments: tuple[str, ...]
 ) -> None:
     """Tell the user which command-line options have no effect, because the resumed training keeps its saved settings.
 
@@ -538,7 +536,7 @@ def _report_ignored_options(
         say(f"the run continues with its own settings and ignores {', '.join(overruled)}")
 
 
-def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
+def _facts(run: TrainingRun, result: RunResult) -> dict[str, object]:
     return {
         "generator": str(result.generator),
         "preset": run.config.preset,
@@ -553,7 +551,7 @@ def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
 
 
 def _check_weights(
-    config: "TrainingConfig", weights: "StartingWeights | None", *, are_needed: bool = True
+    config: TrainingConfig, weights: StartingWeights | None, *, are_needed: bool = True
 ) -> None:
     """Refuse starting weights that do not fit `config`, and their absence where the preset needs them."""
     if weights is not None:
@@ -565,7 +563,7 @@ def _check_weights(
         )
 
 
-def _print_plan(config: "TrainingConfig") -> None:
+def _print_plan(config: TrainingConfig) -> None:
     """Print the routine notes on a configuration on stderr, and then the configuration and its cost as JSON."""
     from facechain.gan.model.config import to_json
     from facechain.gan.model.presets import deviations, slow_start_notice
@@ -578,7 +576,7 @@ def _print_plan(config: "TrainingConfig") -> None:
     click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
 
 
-def _announce(run: "TrainingRun") -> None:
+def _announce(run: TrainingRun) -> None:
     """Describe the run on stderr before it starts."""
     from facechain.gan.model.networks import parameter_count
     from facechain.gan.model.presets import deviations, slow_start_notice
@@ -602,7 +600,7 @@ def _announce(run: "TrainingRun") -> None:
         )
 
 
-def _warn_of_data(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
+def _warn_of_data(run: TrainingRun, faces: FaceSet) -> tuple[str, ...]:
     """Print the notes and warnings about a run's data set, and return the warnings."""
     from facechain.gan.model.config import Family
     from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
@@ -624,7 +622,7 @@ def _warn_of_data(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     return warnings
 
 
-def _run(run: "TrainingRun", checkpoint_images: int, stopped: "Callable[[], bool]") -> "RunResult":
+def _run(run: TrainingRun, checkpoint_images: int, stopped: Callable[[], bool]) -> RunResult:
     prints_lines = run.group.leads and not (sys.stderr and sys.stderr.isatty())
     with (
         progress_bar(run.config.total_images, "train", quiet=prints_lines or not run.group.leads) as advance,
@@ -632,7 +630,7 @@ def _run(run: "TrainingRun", checkpoint_images: int, stopped: "Callable[[], bool
         advance(run.trainer.images_seen)
         seen, printed_at = run.trainer.images_seen, time.monotonic()
 
-        def on_tick(tick: "Tick") -> None:
+        def on_tick(tick: Tick) -> None:
             nonlocal seen, printed_at
             advance(tick.images_seen - seen)
             seen = tick.images_seen
@@ -643,7 +641,7 @@ def _run(run: "TrainingRun", checkpoint_images: int, stopped: "Callable[[], bool
         return run.run(on_tick=on_tick, stop=stopped, checkpoint_images=checkpoint_images)
 
 
-def _progress_line(run: "TrainingRun", tick: "Tick") -> str:
+def _progress_line(run: TrainingRun, tick: Tick) -> str:
     """Return the line that takes the progress bar's place in a log."""
     from facechain.gan.training.run_verdict import LOSSES
 
@@ -657,7 +655,7 @@ def _progress_line(run: "TrainingRun", tick: "Tick") -> str:
     return ", ".join(parts) + ("; writing a checkpoint" if tick.is_checkpoint else "")
 
 
-def _check_evaluation(run: "TrainingRun", count: int) -> None:
+def _check_evaluation(run: TrainingRun, count: int) -> None:
     """Refuse an evaluation that could not be made after the training, and say if it will have fewer faces."""
     from facechain.gan.metrics.record_run_quality import evaluated_count
 
@@ -669,7 +667,7 @@ def _check_evaluation(run: "TrainingRun", count: int) -> None:
         )
 
 
-def _evaluate(run: "TrainingRun", count: int, stopped: "Callable[[], bool]") -> dict[str, object] | None:
+def _evaluate(run: TrainingRun, count: int, stopped: Callable[[], bool]) -> dict[str, object] | None:
     """Evaluate the trained generator. Return None if a signal stops that, which leaves the run as it was."""
     from facechain.gan.metrics.record_run_quality import assess_run
 

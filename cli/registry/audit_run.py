@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.audit_one_image import network_and_trust_store
 from facechain.cli.common.output import say
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
 
     from .audit_output import AuditOutput
 
-ResultT = TypeVar("ResultT")
 
 ONE_PROOF_ONLY: Final = "--proof works with only one image or one registered batch"
 _ADVISED_MAX: Final = 3
@@ -91,7 +90,7 @@ class AuditRun:
         """Return the id of the trusted network and its trust store, or None for both."""
         return network_and_trust_store(self.trust_network, self.data_dir)
 
-    def ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
+    def ask[ResultT](self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
         """Run `question` with a client of the node."""
         from facechain.client.base.api_tokens import ask_node
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -68,8 +68,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.planning import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.consensus.params import Genesis
-
-T = TypeVar("T")
 
 
 @click.command(
@@ -358,7 +356,7 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
     return plan, folder, name
 
 
-def _with_optional_node(
+def _with_optional_node[T](
     target: SubmissionTarget, check: Callable[[NodeApi | None], Coroutine[Any, Any, T]], *, needs_node: bool
 ) -> T:
     """Run a check of a dry run. It gets no client if the address or the token is invalid."""
@@ -373,7 +371,7 @@ def _with_optional_node(
 
     try:
         return target.ask(begin)
-    except (CommandError, OSError, UnicodeError):
+    except CommandError, OSError, UnicodeError:
         if has_begun or needs_node:
             raise
     return run_offline(check(None))

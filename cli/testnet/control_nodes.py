@@ -477,6 +477,6 @@ def _run_file(path: Path) -> dict[str, Any]:
     """Parse node.json, in which a running node announces its addresses. Return {} if it is missing or invalid."""
     try:
         content = parse_json(path.read_bytes())
-    except (FileNotFoundError, ValueError, RecursionError):
+    except FileNotFoundError, ValueError, RecursionError:
         return {}
     return content if isinstance(content, dict) else {}

@@ -202,9 +202,9 @@ class NetworkRecord:
         try:
             with path.open("rb") as file:
                 content = parse_json(file.read(MAX_RECORD_BYTES))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             raise _no_network(root) from None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise _invalid_record(path, "it is not JSON") from None
         try:
             if content["format"] != FORMAT:
@@ -219,7 +219,7 @@ class NetworkRecord:
                 else _process(entry["pid"], entry["started_ticks"])
                 for name in ("owner", "witness", "producer")
             )
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise _invalid_record(path, "fields are missing or invalid") from None
         if any(not node.name.startswith(NODE_PREFIX) or "/" in node.name for node in nodes):
             raise _invalid_record(path, "a node has an invalid name")
@@ -253,7 +253,7 @@ class FolderLock:
             return
         try:
             held = acquire(self._root, FOLDER_FLAGS, wait=True)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             raise _no_network(self._root) from None
         try:
             self._depth += 1

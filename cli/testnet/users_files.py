@@ -58,7 +58,7 @@ def _keys_in_genesis(record: NetworkRecord) -> set[bytes]:
 
     try:
         genesis = read_genesis(record.genesis_file)
-    except (ConsensusError, ReportedError, OSError):
+    except ConsensusError, ReportedError, OSError:
         return set()
     return {*genesis.administrators, *(grant.subject for grant in genesis.grants)}
 

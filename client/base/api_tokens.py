@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from facechain.node.settings.last_start import has_node, is_own_api
 
@@ -24,7 +24,6 @@ from .node_requests import (
 if TYPE_CHECKING:
     from facechain.system.data_dir import DataDir
 
-ResultT = TypeVar("ResultT")
 
 _TOKEN_BYTES_MAX: Final = 1024
 
@@ -104,7 +103,7 @@ def _stored_credentials(data_dir: DataDir, api: str, *, as_admin: bool) -> Crede
     )
 
 
-def ask_node(
+def ask_node[ResultT](
     api: str,
     data_dir: DataDir,
     action: Callable[[NodeApi], Awaitable[ResultT]],

@@ -9,16 +9,14 @@ import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from typing import Any, Final, Generic, ParamSpec, TypeVar
+from typing import Any, Final
 
-ArgumentsP = ParamSpec("ArgumentsP")
-ResultT = TypeVar("ResultT")
 _Ready = Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]
 """Delivers a started thread's event loop and the event that ends it, or the error that kept it from starting."""
 _SIGNAL_CHECK_SECONDS: Final = 0.2
 
 
-async def in_thread(
+async def in_thread[**ArgumentsP, ResultT](
     function: Callable[ArgumentsP, ResultT], *given: ArgumentsP.args, **named: ArgumentsP.kwargs
 ) -> ResultT:
     """Run a blocking function in a worker thread, and return its result.
@@ -35,7 +33,7 @@ async def in_thread(
         raise
 
 
-def run_offline(work: Coroutine[Any, Any, ResultT]) -> ResultT:
+def run_offline[ResultT](work: Coroutine[Any, Any, ResultT]) -> ResultT:
     """Run a coroutine that needs no client in a thread of its own, since the caller's may run an event loop already."""
     try:
         thread = LoopThread(nullcontext())
@@ -76,7 +74,7 @@ class LoopThread:
         """Whether the thread runs. It does not in a forked child."""
         return self.close.alive and self._process == os.getpid()
 
-    def run(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
+    def run[ResultT](self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run a coroutine in the background thread and return its result. Ctrl-C cancels it."""
         problem = None
         if self._process != os.getpid():
@@ -102,7 +100,7 @@ class LoopThread:
             raise
 
 
-def _wait_for_result(future: Future[ResultT]) -> ResultT:
+def _wait_for_result[ResultT](future: Future[ResultT]) -> ResultT:
     """Return the result of `future`, waking up regularly so that Python can handle Ctrl-C.
 
     A signal does not end a wait if it arrives just before the wait begins, or if another thread receives it.
@@ -113,7 +111,7 @@ def _wait_for_result(future: Future[ResultT]) -> ResultT:
     return future.result()
 
 
-class _Cancellable(Generic[ResultT]):
+class _Cancellable[ResultT]:
     """Wraps a coroutine so that it can be cancelled even before the loop has created its task."""
 
     def __init__(self, work: Coroutine[Any, Any, ResultT]) -> None:
@@ -142,7 +140,7 @@ class _ExitSafeExecutor(ThreadPoolExecutor):
     Python stops all thread pools before it runs exit handlers, but a client still has files to write then.
     """
 
-    def submit(
+    def submit[**ArgumentsP, ResultT](
         self, fn: Callable[ArgumentsP, ResultT], /, *args: ArgumentsP.args, **kwargs: ArgumentsP.kwargs
     ) -> Future[ResultT]:
         try:

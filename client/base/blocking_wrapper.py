@@ -7,11 +7,9 @@ from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
 from functools import wraps
 from inspect import signature
-from typing import Any, ClassVar, Concatenate, Final, Generic, Self, TypeVar
+from typing import Any, ClassVar, Concatenate, Final, Self
 
-from .asyncio_bridge import ArgumentsP, LoopThread, ResultT
-
-ClientT = TypeVar("ClientT", bound=AbstractAsyncContextManager[object])
+from .asyncio_bridge import LoopThread
 
 _INHERITED: Final[list[object]] = []
 """The open clients that this process inherited from its parent, and has replaced.
@@ -20,7 +18,7 @@ They are kept, because collecting one would delete temporary files that the pare
 """
 
 
-class BlockingClient(Generic[ClientT]):
+class BlockingClient[ClientT: AbstractAsyncContextManager[object]]:
     """Base class of the blocking clients. It keeps an asynchronous client open in a background thread."""
 
     _USAGE: ClassVar[str]
@@ -60,7 +58,7 @@ class BlockingClient(Generic[ClientT]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
+    def _run[ResultT](self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         thread = self._thread
         if thread is None:
             work.close()
@@ -68,7 +66,7 @@ class BlockingClient(Generic[ClientT]):
         return thread.run(work)
 
 
-def blocking(
+def blocking[ClientT: AbstractAsyncContextManager[object], **ArgumentsP, ResultT](
     method: Callable[Concatenate[ClientT, ArgumentsP], Coroutine[Any, Any, ResultT]],
 ) -> Callable[Concatenate[BlockingClient[ClientT], ArgumentsP], ResultT]:
     """Turn a method of an asynchronous client into one of a `BlockingClient`, with the same signature and docstring."""

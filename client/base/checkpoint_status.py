@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import zip_longest
-from typing import Any, Final, Protocol, Self, TypeVar
+from typing import Any, Final, Protocol, Self
 
 from facechain.consensus.base.short_repr import short_repr
 
@@ -40,9 +40,6 @@ class _VotedBlock(Protocol):
 
     @property
     def hash(self) -> bytes: ...
-
-
-_Vote = TypeVar("_Vote", bound=_VotedBlock)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,7 +254,7 @@ class Checkpoints:
         height = max(self.height - depth, 0) // every * every + every
         return height, height + depth
 
-    def find_contradiction(self, votes: Iterable[_Vote]) -> _Vote | None:
+    def find_contradiction[Vote: _VotedBlock](self, votes: Iterable[Vote]) -> Vote | None:
         """Return one of an administrator's earlier votes that conflicts with the node's chain, or None.
 
         A vote conflicts if it is for a block of another branch that could still become a checkpoint.

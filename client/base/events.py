@@ -78,7 +78,7 @@ class ReceiptEvent(Event):
 
 async def follow(
     api: NodeApi, *, statement: bytes | None, from_height: int | None, patience_seconds: float
-) -> AsyncGenerator[Event, None]:
+) -> AsyncGenerator[Event]:
     """Yield a node's events, from the block at `from_height` or else from the current tip, and reconnect as needed.
 
     With the id of a `statement`, the receipts of other statements are left out.

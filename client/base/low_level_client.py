@@ -271,7 +271,7 @@ class NodeApi(NodeSession):
 
     async def steps(
         self, step: str | None = None, *, author: bytes | None = None, pages_max: int | None = None
-    ) -> AsyncGenerator[RegisteredStep, None]:
+    ) -> AsyncGenerator[RegisteredStep]:
         """Yield the registered image batches and provenance stages (such as a model's training), newest first.
 
         `step` selects one type, such as `image-batch` or `training`. `author` selects one signing key.
@@ -307,7 +307,7 @@ class NodeApi(NodeSession):
 
     async def batch_images(
         self, batch: bytes, *, cluster: int | None = None, record_count: int | None = None
-    ) -> AsyncGenerator[BatchImage, None]:
+    ) -> AsyncGenerator[BatchImage]:
         """Yield the images of a registered batch. With `cluster`, yield only those in that group of similar faces.
 
         Pass `record_count` if the size of the batch is known. Otherwise, the size reported on the first page
@@ -374,7 +374,7 @@ class NodeApi(NodeSession):
             content = await self._request(
                 "POST", "/v1/evidence", query=query, body=body, content_type=OCTETS, octets=True
             )
-        except (NotFoundError, RefusedError):
+        except NotFoundError, RefusedError:
             return (None,) * len(digests)
         with _decoding("evidence"):
             return decode_proof_lists(content, images=len(digests), max_bytes=MAX_ANSWER_BYTES)
@@ -448,7 +448,7 @@ class NodeApi(NodeSession):
         """
         try:
             return await self._download_files("/v1/objects", digests)
-        except (RefusedError, NotFoundError, NotANode):
+        except RefusedError, NotFoundError, NotANode:
             return []
 
     async def _download_files(

@@ -272,7 +272,7 @@ class NodeSession:
 
     async def lines(
         self, path: str, query: Mapping[str, str], *, media: str, silence_seconds: float
-    ) -> AsyncGenerator[str, None]:
+    ) -> AsyncGenerator[str]:
         """Yield the lines of a streaming response. Raise UnreachableError if it is interrupted or stalls."""
         rest = b""
         with self._connection_errors():
@@ -395,7 +395,7 @@ class NodeSession:
             return max(self._patience_seconds, sum(self._drop_delays_seconds))
         return self._patience_seconds
 
-    async def events(self) -> AsyncGenerator[tuple[str, Any], None]:
+    async def events(self) -> AsyncGenerator[tuple[str, Any]]:
         """Yield the name and data of each server-sent event until the stream ends. The first is the current tip."""
         lines = self.lines("/v1/events", {}, media="text/event-stream", silence_seconds=EVENT_SECONDS)
         async with aclosing(split_events(lines)) as events:
@@ -507,7 +507,7 @@ def _is_success(status: int) -> bool:
     return 200 <= status < 300
 
 
-async def split_events(lines: AsyncGenerator[str, None]) -> AsyncGenerator[tuple[str, str], None]:
+async def split_events(lines: AsyncGenerator[str]) -> AsyncGenerator[tuple[str, str]]:
     """Yield the name and the data text of each server-sent event in `lines`, and close `lines` at the end."""
     name, data = "", ""
     async with aclosing(lines):
@@ -526,7 +526,7 @@ def _parse_json(content: bytes) -> Any:
     """Parse JSON text. Return None if it is not valid JSON."""
     try:
         return bounded_json.parse_json(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from facechain.consensus.base.exit_codes import truncate
 from facechain.consensus.base.short_repr import short_repr
@@ -21,7 +21,6 @@ from .errors import CheckFailedError
 HASH_BYTES: Final = 32
 SHOWN_CHARACTERS: Final = 60
 
-_Value = TypeVar("_Value")
 _HASH: Final = re.compile(f"[0-9a-fA-F]{{{2 * HASH_BYTES}}}")
 
 
@@ -86,7 +85,7 @@ class Fields:
             raise AnswerError(what, expected="a JSON object", got=value)
         return cls(what, value)
 
-    def _get(self, name: str, expected: str, kind: type[_Value]) -> _Value:
+    def _get[Value](self, name: str, expected: str, kind: type[Value]) -> Value:
         value = self.content.get(name)
         if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):
             raise AnswerError(f"{self.what}: {name}", expected=expected, got=value)

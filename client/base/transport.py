@@ -218,7 +218,7 @@ class HttpTransport:
             response = await self._send(
                 "HEAD", quote(f"{self._path}/"), {}, None, None, stall_seconds=self._connect_seconds
             )
-        except (OSError, _NotConnected):
+        except OSError, _NotConnected:
             return False
         response.release()
         self._proxy = None
@@ -250,7 +250,7 @@ def _plain_errors(server: str = "") -> Iterator[None]:
         raise error.__cause__ if isinstance(error.__cause__, OSError) else OSError(*error.args) from None
     except TimeoutError:
         raise TimeoutError from None
-    except (aiohttp.ClientResponseError, aiohttp.http.HttpProcessingError):
+    except aiohttp.ClientResponseError, aiohttp.http.HttpProcessingError:
         raise ConnectionAbortedError("it did not send a valid HTTP response") from None
     except aiohttp.ClientError:
         raise ConnectionResetError(errno.ECONNRESET, "the server closed the connection") from None

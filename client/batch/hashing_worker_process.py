@@ -65,10 +65,10 @@ class HashingWorker:
             return []
         try:
             answer = self._pool.answer(_request(source, names))
-        except (OSError, WorkerDiedError, WorkerStartError):
+        except OSError, WorkerDiedError, WorkerStartError:
             self._is_alive = False
             return examine_names(source, names)
-        facts = map(_unpacked, names, FACTS.iter_unpack(answer))
+        facts = map(_unpacked, names, FACTS.iter_unpack(answer), strict=True)
         return [
             found if found.width else examine_names(source, [name])[0]
             for name, found in zip(names, facts, strict=True)

@@ -72,7 +72,7 @@ def read_model(data: bytes) -> Model | None:
 
     try:
         return model_in(next(iter(_registrations(data)), {}))
-    except (MarkError, TypeError, ValueError):
+    except MarkError, TypeError, ValueError:
         return None
 
 
@@ -87,7 +87,7 @@ def read_stand_ins(data: bytes) -> str | None:
     try:
         digest = next(iter(_registrations(data)), {}).get(STAND_INS, "")
         return digest if re.fullmatch(r"[0-9a-f]{64}", digest) else None
-    except (MarkError, TypeError, ValueError):
+    except MarkError, TypeError, ValueError:
         return None
 
 

@@ -164,7 +164,7 @@ async def _signs_results(client: NodeApi) -> bool:
     try:
         answer = await client.detection_answer(blank.getvalue())
         return verify_result(json.dumps(answer).encode()).file_hash == sha256(blank.getvalue())
-    except (NotFoundError, RefusedError, NotANode, InvalidResultError):  # NotANode: a proxy blocks the route
+    except NotFoundError, RefusedError, NotANode, InvalidResultError:  # NotANode: a proxy blocks the route
         return False
 
 

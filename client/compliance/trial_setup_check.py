@@ -29,7 +29,7 @@ def is_self_made(certificate: x509.Certificate) -> bool:
     """
     try:
         return REVOCATION_EXTENSIONS.isdisjoint(extension.oid for extension in certificate.extensions)
-    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         return True
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.auditing.data_set.batch_download import portable_batch
 from facechain.client.auditing.data_set.earlier_proof import (
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
 
-ResultT = TypeVar("ResultT")
 
 _GONE: Final = frozenset({FileState.WITHDRAWN, FileState.ERASED})
 
@@ -103,7 +102,7 @@ class FetchNodes:
         """The addresses of the nodes that were used, in order."""
         return tuple(self._asked)
 
-    async def run(self, fetch: Callable[[], Awaitable[ResultT]]) -> ResultT:
+    async def run[ResultT](self, fetch: Callable[[], Awaitable[ResultT]]) -> ResultT:
         """Verify the registration, call `fetch`, and return its result.
 
         `fetch` is called again if the current node becomes unreachable, or if another node reports new

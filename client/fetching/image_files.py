@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from enum import Enum, auto
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from facechain.media.dataset.fetched_texts import image_file_name
 from facechain.media.formats.identification import IMAGE_SUFFIXES
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 
     from .readers_changes import ReadersChanges
 
-ItemT = TypeVar("ItemT")
 
 _LARGE_IMAGE: Final = process_wide_lock()
 """Lets one thread at a time decode a large image, which may take 800 MB."""
@@ -220,7 +219,7 @@ class ImageFiles:
             self._on_count(len(self.saved))
 
 
-def in_groups(files: Iterable[tuple[ItemT, bytes]]) -> Iterator[list[tuple[ItemT, bytes]]]:
+def in_groups[ItemT](files: Iterable[tuple[ItemT, bytes]]) -> Iterator[list[tuple[ItemT, bytes]]]:
     """Split `(item, file contents)` pairs into groups with about `GROUP_BYTES` of file contents each."""
     group, size_bytes = [], 0
     for file in files:

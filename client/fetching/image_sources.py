@@ -144,7 +144,7 @@ async def _generate_lacking(
 
     def render(step: Sequence[BatchMember]) -> list[tuple[bytes, bytes]]:
         indices = [image.record.generator_index for image in step]
-        return list(map(_hash_and_encode, render_portrait_group(recipe, indices), step))
+        return list(map(_hash_and_encode, render_portrait_group(recipe, indices), step, strict=True))
 
     def generate(step: Sequence[BatchMember]) -> None:
         for image, result in zip(step, render(step), strict=True):

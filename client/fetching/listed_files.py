@@ -221,7 +221,7 @@ class AttachmentFiles:
                     is_whole = await self._complete(client, file, start)
             if not is_whole:  # a power cut may have damaged the earlier pieces
                 is_whole = await self._complete(client, file, 0)
-        except (NotFoundError, RefusedError):
+        except NotFoundError, RefusedError:
             await in_thread(self._tree.drop_partial, file.digest)
             raise
         if is_whole:

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.client.auditing.trust.trust_store import read_network
 from facechain.client.base.api_tokens import client_for
@@ -69,8 +69,6 @@ BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
 WAIT_SECONDS: Final = DefaultTimeout(900)
 CLOSING_SECONDS: Final = 5.0
-
-_Found = TypeVar("_Found")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -424,9 +422,9 @@ class AsyncMarkingClient:
         if wait == FINAL:
             await wait_until_final(parts.api, [], timeout_seconds=timeout_seconds, all_blocks=True)
 
-    async def _poll(
-        self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float
-    ) -> _Found:
+    async def _poll[Found](
+        self, ask: Callable[[], Awaitable[Found | None]], failure: str, seconds: float
+    ) -> Found:
         """Call `ask` repeatedly until it returns something other than None, ignoring connection errors.
 
         After `seconds`, raise CheckFailedError with the message `failure`.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import UsageError
 from facechain.consensus.image_records import NO_CLUSTER, Record
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
     from facechain.media.marks.marker import MarkedImageData, Marker, MarkOptions
 
-Markable: TypeAlias = "Image | ArrayLike | bytes"
+type Markable = Image | ArrayLike | bytes
 """A PIL image, an array, or the bytes of an image file."""
 
 

@@ -90,7 +90,7 @@ class KeyLineage:
             return any((folder / DATABASE).exists() for folder in self.folders()[1:])
         try:
             return any(key != self.keys[0] for key in keys_with_backlog(self._folder.parents[2]))
-        except (OSError, CheckFailedError):  # the unreadable queue may be that of any key
+        except OSError, CheckFailedError:  # the unreadable queue may be that of any key
             return True
 
 

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.client.submitting.key_rotation_lookup import predecessors
@@ -43,7 +43,7 @@ Other watermarks are recorded in sibling folders, each named after a public key.
 ASK_SECONDS: Final = 5.0
 """How many seconds to wait for a node to say whether the user's own key registered an image or its watermark."""
 
-AskNode: TypeAlias = "Callable[[Callable[[NodeApi], Coroutine[Any, Any, bool]]], bool]"
+type AskNode = Callable[[Callable[[NodeApi], Coroutine[Any, Any, bool]]], bool]
 """The type of a function with which a worker thread puts a yes-or-no question to a node, and waits for the answer.
 
 The question is an async function that takes a client of the node.

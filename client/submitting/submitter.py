@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
-from facechain.client.base.asyncio_bridge import ResultT, in_thread
+from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError, UsageError
 from facechain.client.submitting.checks.fixed_details import (
     TitleFixedError,
@@ -71,7 +71,7 @@ _log = logging.getLogger(__name__)
 class RunBlocking(Protocol):
     """Calls a blocking function from a coroutine, as `in_thread` does."""
 
-    async def __call__(self, function: Callable[..., ResultT], /, *given: Any) -> ResultT: ...
+    async def __call__[ResultT](self, function: Callable[..., ResultT], /, *given: Any) -> ResultT: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

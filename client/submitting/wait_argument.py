@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from facechain.client.base.errors import UsageError
 
-WaitFor: TypeAlias = int | Literal["final"]
+type WaitFor = int | Literal["final"]
 """A number of confirmations, or `"final"` to wait until a checkpoint covers the statement."""
 
 FINAL: Final = "final"

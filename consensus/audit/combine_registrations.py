@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from facechain.consensus.base.exit_codes import ExitCode
 
@@ -65,10 +65,6 @@ class AuthoredRegistration(Protocol):
     def author(self) -> str:
         """The name that administrators gave the author's key or, if there is none, the key."""
         ...
-
-
-AnyClaim = TypeVar("AnyClaim", bound=AuthoredRegistration)
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,7 +131,7 @@ def result_of(reasons: Sequence[Reason]) -> Result:
     return Result.DISPUTED if grave else Result.VERIFIED
 
 
-def deciding_registration(registrations: Sequence[AnyClaim]) -> AnyClaim:
+def deciding_registration[AnyClaim: AuthoredRegistration](registrations: Sequence[AnyClaim]) -> AnyClaim:
     """Choose which of an image's registrations, given oldest first, decides its audit result.
 
     The oldest decides. Any submitter can register the same pixels again, so a later registration must not be
@@ -147,7 +143,7 @@ def deciding_registration(registrations: Sequence[AnyClaim]) -> AnyClaim:
     return oldest_undisputed(registrations, _is_disputed)
 
 
-def oldest_undisputed(registrations: Sequence[T], is_disputed: Callable[[T], bool]) -> T:
+def oldest_undisputed[T](registrations: Sequence[T], is_disputed: Callable[[T], bool]) -> T:
     """Apply the rule of `deciding_registration` to registrations in any form, as serving and `retract` do."""
     return next((item for item in registrations if not is_disputed(item)), registrations[0])
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property, lru_cache
-from typing import Final, TypeVar
+from typing import Final
 
 from facechain.consensus.base import merkle
 from facechain.consensus.base.encoding import as_bytes
@@ -149,10 +149,10 @@ def verify_evidence(
 CheckOutcome = tuple[Status, str]
 """The return value of one check of a proof: its status (such as passed or failed) and a description."""
 
-_Checks = TypeVar("_Checks")
 
-
-def walk_layers(walk: _Checks, checks: Sequence[tuple[str, Callable[[_Checks], CheckOutcome]]]) -> Verdict:
+def walk_layers[ChecksT, Checks](
+    walk: ChecksT, checks: Sequence[tuple[str, Callable[[ChecksT], CheckOutcome]]]
+) -> Verdict:
     """Run the checks of a proof in order, and return their outcomes.
 
     `checks` are (name, function) pairs. Each function is called with `walk`, the object that holds the proof.

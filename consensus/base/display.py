@@ -53,5 +53,5 @@ def _in_utc(time: int | datetime, pattern: str) -> str:
     try:
         moment = time if isinstance(time, datetime) else datetime.fromtimestamp(time / 1_000, UTC)
         return (moment.astimezone(UTC) if moment.tzinfo else moment).strftime(pattern)
-    except (OverflowError, ValueError, OSError):  # an author can claim any time
+    except OverflowError, ValueError, OSError:  # an author can claim any time
         return str(time) if isinstance(time, datetime) else f"{time} ms"

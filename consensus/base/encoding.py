@@ -14,8 +14,6 @@ Source: MessagePack specification; ``docs/protocol.md``, section "Encoding".
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 import msgpack
 
 from .errors import DecodeError
@@ -55,7 +53,7 @@ a larger input.
 U8, U16, U32, U64 = 8, 16, 32, 64
 """Widths in bits of the unsigned integers of the protocol."""
 
-Value: TypeAlias = bool | int | bytes | str | list["Value"] | None
+type Value = bool | int | bytes | str | list[Value] | None
 
 
 def pack(value: object) -> bytes:
@@ -114,7 +112,7 @@ def _unpack_quickly(data: bytes, max_items: int, max_depth: int) -> Value:
         value: Value = msgpack.unpackb(data, max_array_len=max_items, max_map_len=0, max_ext_len=0)
         if not _is_plain(value, max_items, max_depth) or pack(value) != data:
             return None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return value
 

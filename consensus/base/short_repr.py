@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sized
 from dataclasses import is_dataclass
 from enum import Enum
-from typing import Final, TypeVar
+from typing import Final
 
 from .display import counted
 from .exit_codes import truncate
@@ -18,10 +18,8 @@ TEXT_CHARACTERS_MAX: Final = 80
 HASH_BYTES: Final = 32
 HASH_DIGITS_SHOWN: Final = 12
 
-ResultT = TypeVar("ResultT")
 
-
-def short_repr(*names: str) -> Callable[[type[ResultT]], type[ResultT]]:
+def short_repr[ResultT](*names: str) -> Callable[[type[ResultT]], type[ResultT]]:
     """Return a class decorator that makes `repr` show these attributes, unless they are None or empty.
 
     Put it above `@dataclass`. Name the verdict first, and never an attribute that can hold a secret.

@@ -10,7 +10,7 @@ import io
 import logging
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import cv2
 import numpy as np
@@ -49,7 +49,6 @@ FITTED_FACES: Final = 2048
 """The largest number of faces from which the distribution of latent vectors is estimated."""
 _BATCH: Final = 64
 _PLAN_FIELDS: Final = {"probe_steps", "painter_steps", "seed", "data_digest"}
-_Network = TypeVar("_Network", bound=nn.Module)
 _log: Final = logging.getLogger(__name__)
 
 
@@ -126,7 +125,9 @@ def _export_networks(state: Mapping[str, object], crops: Crops, out: Path) -> No
     write_file(out / model_v1.BACKDROPS_FILE, _backdrops(probe))
 
 
-def _load(network: _Network, state: Mapping[str, object], name: str) -> _Network:
+def _load[NetworkT: nn.Module, Network: nn.Module](
+    network: NetworkT, state: Mapping[str, object], name: str
+) -> NetworkT:
     try:
         network.load_state_dict(state_tensors(state, name))
     except RuntimeError as error:

@@ -72,7 +72,7 @@ class Painter(nn.Module):
         )
         self.start = nn.Linear(_STYLE, 64 * 36)
         self.widen = nn.ModuleList(nn.Conv2d(a, b, 1) for a, b in pairwise((64, 128, 80, 48)))
-        self.levels = nn.ModuleList(map(_Level, (128, 80, 48), (64, 48, 24), (6, 12, 24)))
+        self.levels = nn.ModuleList(map(_Level, (128, 80, 48), (64, 48, 24), (6, 12, 24), strict=True))
         self.finish = nn.Sequential(nn.Conv2d(48, 12, 3, 1, 1), nn.PixelShuffle(2))
 
     def encode_surroundings(

@@ -162,7 +162,7 @@ class Painter(nn.Module):
             activated(nn.Linear(CONDITIONS + CODE, STYLE)), activated(nn.Linear(STYLE, STYLE))
         )
         self.start = nn.Linear(STYLE, 64 * _CELLS)
-        self.levels = nn.ModuleList(map(_Level, (64, *PAINT_WIDTHS), PAINT_WIDTHS, (1, 2, 4)))
+        self.levels = nn.ModuleList(map(_Level, (64, *PAINT_WIDTHS), PAINT_WIDTHS, (1, 2, 4), strict=False))
         self.blocks = nn.ModuleList([_Block(96, 96, STYLE, (12, 10)), _Block(48, 64, STYLE, (24, 20))])
         self.finish = nn.Conv2d(PAINT_WIDTHS[-1], 16, 3, 1, 1)
 

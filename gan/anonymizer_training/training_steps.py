@@ -253,7 +253,8 @@ class EnlargerTrainer:
         with torch.no_grad():
             strangers = painter(conditions[REBUILT:], _strangers(conditions, mean, REBUILT))
         painted = map(torch.cat, zip(rebuilt, strangers, strict=True))
-        return *self._enlarger(batch.context, *painted), information(mean, log_variance)
+        enlarged, small = self._enlarger(batch.context, *painted)
+        return enlarged, small, information(mean, log_variance)
 
     def _judge(
         self, images: Tensor, batch: FaceBatch, shift: NDArray[np.int64]

@@ -48,7 +48,7 @@ class CandidateLog:
             entry = json.loads(line)
             images = self._spool.read_ahead(tuple(entry["shape"]))
             is_intact = entry.pop("crc32") == _checksum(entry, images) and entry["block"] == block
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             is_intact = False
         if not (is_intact and line.endswith(b"\n")):
             self._log.truncate(self._log.seek(start))

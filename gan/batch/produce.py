@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import IO, TYPE_CHECKING, TypeVar, cast
+from typing import IO, TYPE_CHECKING, cast
 
 import numpy as np
 
@@ -84,7 +84,6 @@ if TYPE_CHECKING:
     from .damaged_folder import DamagedFolder
     from .unfinished_run import UnfinishedRun
 
-ResultT = TypeVar("ResultT")
 
 NO_FILTER = "none"
 STORED_AT_ONCE = 1_024
@@ -560,7 +559,7 @@ def _load_libraries() -> None:
     importlib.import_module("matplotlib.figure")
 
 
-def _in_thread(work: Callable[[], ResultT], *, name: str) -> Future[ResultT]:
+def _in_thread[ResultT](work: Callable[[], ResultT], *, name: str) -> Future[ResultT]:
     """Run `work` in a daemon thread. Unlike with an executor, Ctrl-C does not wait for it to finish."""
     future: Future[ResultT] = Future()
 

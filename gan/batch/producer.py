@@ -343,7 +343,7 @@ class BatchProducer:
             if is_new:  # so that the corrected command is not refused
                 run.clear()
             raise
-        except (CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError):
+        except CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError:
             # The options or the input are wrong, so make way for the corrected command. On a cluster, the fault may
             # be that of one worker, which must not cost the work of the others.
             if is_new and not self.settings.is_on_ray:

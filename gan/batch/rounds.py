@@ -24,7 +24,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import StageType
@@ -61,9 +61,6 @@ _PASSING_ERRNOS: Final = frozenset(
     {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.ENFILE, errno.ESTALE}
 )
 _ROUND_NAME: Final = re.compile(r"batch-([0-9]{6}|[1-9][0-9]{6,})")
-
-ReceiptT = TypeVar("ReceiptT")
-ResultT = TypeVar("ResultT")
 
 
 def rounds_store_url(url: str) -> str:
@@ -180,7 +177,7 @@ class RoundsFolder:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Round(Generic[ReceiptT]):
+class Round[ReceiptT]:
     """A finished round. It has no seed, so it can be logged."""
 
     number: int
@@ -202,7 +199,7 @@ class Round(Generic[ReceiptT]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ProducerNode(Generic[ReceiptT]):
+class ProducerNode[ReceiptT]:
     """Runs the rounds of one folder."""
 
     producer: BatchProducer
@@ -362,7 +359,7 @@ class ProducerNode(Generic[ReceiptT]):
             if reason != before:
                 self.producer.settings.warn(f"--keep did not delete {folder} because {reason}")
 
-    def _patiently(self, step: Callable[[], ResultT]) -> ResultT:
+    def _patiently[ResultT](self, step: Callable[[], ResultT]) -> ResultT:
         """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""
         pause, reported, remind_at = RETRY_SECONDS_MIN, "", 0.0
         while True:

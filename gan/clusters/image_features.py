@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -26,7 +26,7 @@ from .face_attributes import FaceFeatures
 PIXEL_SPACE: Final = "pca-of-pixels"
 THUMBNAIL_SPACE: Final = f"pca-of-pixels-at-{THUMBNAIL_SIDE}x{THUMBNAIL_SIDE}"
 
-Rows: TypeAlias = NDArray[Any]
+type Rows = NDArray[Any]
 """The features of N images: uint8 pixels (N, H, W, 3), or float32 attributes (N, A)."""
 
 
@@ -70,7 +70,7 @@ class PixelFeatures:
         return rows
 
 
-Features: TypeAlias = PixelFeatures | FaceFeatures
+type Features = PixelFeatures | FaceFeatures
 
 
 def open_features(options: FeatureOptions, *, sample: Sequence[Pixels] | Pixels) -> Features:

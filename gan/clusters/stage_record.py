@@ -72,7 +72,7 @@ def histogram(sizes: NDArray[np.int64]) -> str:
     if len(text) <= MAX_VALUE_BYTES:
         return text
     edges = np.unique(np.quantile(sizes, np.linspace(0, 1, HISTOGRAM_BINS + 1)).astype(np.int64))
-    counts, edges = np.histogram(sizes, bins=edges)
+    counts, _ = np.histogram(sizes, bins=edges)
     return " ".join(
         f"{edge}-:{count}" for edge, count in zip(edges[:-1].tolist(), counts.tolist(), strict=True)
     )

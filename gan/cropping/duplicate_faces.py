@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -29,8 +29,6 @@ NEAREST_MAX: Final = 8
 The limit is needed because a fixed camera takes many similar photographs.
 """
 _HALF_PIXEL: Final = 0.5 + 0.5j
-
-Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +112,7 @@ class KnownFaces:
         return None
 
 
-class _HashList(Generic[Item]):
+class _HashList[Item]:
     """Items that are looked up by a similar perceptual hash."""
 
     def __init__(self) -> None:

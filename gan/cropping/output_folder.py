@@ -87,7 +87,8 @@ class PhotographEntry:
             StoredCrop(**crop | {"fingerprint": Fingerprint(**crop["fingerprint"])})
             for crop in fields["crops"]
         )
-        return cls(**fields | {"crops": crops})
+        values: dict[str, Any] = fields | {"crops": crops}
+        return cls(**values)
 
 
 class CropFolder(ResultFolder):

@@ -13,7 +13,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import zip_longest
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 
@@ -22,7 +22,7 @@ from facechain.media.faces.alignment import Array, Placement
 from .decode_image import Pixels
 from .face_template import face_scores, places
 
-Images: TypeAlias = Sequence[Pixels] | Pixels
+type Images = Sequence[Pixels] | Pixels
 
 SAMPLE_IMAGES: Final = 64
 """The most images of a set that are examined."""

@@ -10,17 +10,15 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from facechain.system.files.file_names import comparable_path
-
-Value = TypeVar("Value", bound=Hashable)
 
 PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TableValues(Generic[Value]):
+class TableValues[Value: Hashable]:
     """The values that one label table assigns to files.
 
     Attributes:
@@ -36,7 +34,7 @@ class TableValues(Generic[Value]):
         return ((self.folder + file, value) for file, value in self.values.items())
 
 
-def values_by_file(
+def values_by_file[Value: Hashable](
     table: str,
     rows: Iterable[tuple[int, str, Value]],
     *,
@@ -63,7 +61,9 @@ def values_by_file(
     return values, [remark]
 
 
-def match_tables(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
+def match_tables[Value: Hashable](
+    tables: Sequence[TableValues[Value]], paths: Sequence[str]
+) -> list[Value | None]:
     """Return the label that the tables give each image in `paths`, or None if they give it none.
 
     A row with the image's exact path comes first, and of several such rows the one in the last table.
@@ -75,7 +75,9 @@ def match_tables(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> 
     return found
 
 
-def match_each_alone(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
+def match_each_alone[Value: Hashable](
+    tables: Sequence[TableValues[Value]], paths: Sequence[str]
+) -> list[Value | None]:
     """Return the label that the tables give each path, or None. One path's result never depends on the other paths.
 
     A row with the exact path is preferred. Next comes a row with a similar path from a table in one of the
@@ -96,12 +98,16 @@ def names_any(table: TableValues[str], paths: Sequence[str]) -> bool:
     return any(found)
 
 
-def _exact_matches(tables: Sequence[TableValues[Value]], paths: Sequence[str]) -> list[Value | None]:
+def _exact_matches[Value: Hashable](
+    tables: Sequence[TableValues[Value]], paths: Sequence[str]
+) -> list[Value | None]:
     by_path = {path: value for table in tables for path, value in table.paths()}
     return [by_path.get(path, by_path.get(_file_name(path))) for path in paths]
 
 
-def fill_gaps(table: TableValues[Value], paths: Sequence[str], found: list[Value | None]) -> None:
+def fill_gaps[Value: Hashable](
+    table: TableValues[Value], paths: Sequence[str], found: list[Value | None]
+) -> None:
     """Fill in missing labels from table rows whose file path matches an image's path only approximately.
 
     `found` has one label or None for each of `paths`, and is changed in place. A table applies to its own
@@ -112,7 +118,7 @@ def fill_gaps(table: TableValues[Value], paths: Sequence[str], found: list[Value
     _fill_from_rows(table, table.folder if is_beside else "", paths, found, ignored=set(paths))
 
 
-def _fill_from_rows(
+def _fill_from_rows[Value: Hashable](
     table: TableValues[Value],
     folder: str,
     paths: Sequence[str],
@@ -140,7 +146,7 @@ def _fill_from_rows(
             found[number] = _unique_match(rows, _without_suffix(inside)) if own is None else own
 
 
-def _unique_match(rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
+def _unique_match[Value: Hashable](rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
     """Look up the label of the image at `path` in table rows that are grouped by file name.
 
     A row matches if one of the two paths ends with the other. Returns None if no row matches, or if the

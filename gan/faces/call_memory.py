@@ -7,18 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
-from typing import Final, TypeVar
+from typing import Final
 
 from facechain.system.resources import resident_bytes
-
-ResultT = TypeVar("ResultT")
 
 MEMORY_SHARE: Final = 0.7
 """The share of the spare memory that the calls may take. The rest is for the later steps, and for other processes."""
 SAMPLE_SECONDS: Final = 0.002
 
 
-def measure_call(call: Callable[[], ResultT]) -> tuple[ResultT, int]:
+def measure_call[ResultT](call: Callable[[], ResultT]) -> tuple[ResultT, int]:
     """Run `call` in a thread. Return its result, and the most bytes by which this process grew meanwhile."""
     before = peak = resident_bytes()
     with ThreadPoolExecutor(1, thread_name_prefix="render") as pool:

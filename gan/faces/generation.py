@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING
 
 from facechain.consensus.latent_vectors import MAX_INDEX
 from facechain.gan.data.datasets import HALF_RANGE, Pixels
@@ -46,8 +46,7 @@ if TYPE_CHECKING:
     from facechain.gan.device import Device
     from facechain.gan.model.checkpoints import LoadedGenerator
 
-AnyGenerator: TypeAlias = "LoadedGenerator | OnnxGenerator"
-JobT = TypeVar("JobT")
+type AnyGenerator = LoadedGenerator | OnnxGenerator
 
 DEFAULT_MICRO_BATCH = 64
 DEFAULT_MICRO_BATCH_PIXELS = DEFAULT_MICRO_BATCH * 128 * 128
@@ -168,7 +167,7 @@ class Renderer:
         """
         return self._in_parallel(self.render_micro_batch, blocks)
 
-    def _in_parallel(self, render: Callable[[JobT], Pixels], jobs: Sequence[JobT]) -> Iterator[Pixels]:
+    def _in_parallel[JobT](self, render: Callable[[JobT], Pixels], jobs: Sequence[JobT]) -> Iterator[Pixels]:
         if jobs and self._workers > 1 and self._call_key not in _FITTING_CALLS:
             first = self._fit_to_memory(lambda: render(jobs[0]))
             if first is not None:

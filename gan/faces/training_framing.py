@@ -50,7 +50,7 @@ def training_crop(generator: object) -> SquareCrop | None:
             return SquareCrop.parse(recorded)
         with labels.open("rb") as opened, np.load(opened, allow_pickle=False) as file:
             return crop_of_labels(*file["framing"])
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return None
     except (EOFError, KeyError, TypeError, ValueError, zipfile.BadZipFile) as error:
         raise CheckpointError(

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import Any, Self, TypeAlias
+from typing import Any, Self
 
 import numpy as np
 from threadpoolctl import threadpool_limits
@@ -35,7 +35,7 @@ from .near_copy_filter import NearCopyFilter
 from .recognizer_filter import RecognizerFilter
 from .release_filter import ReferenceFilter, TooFewFacesError, compared_side
 
-CalibratedFilter: TypeAlias = ReferenceFilter | RecognizerFilter | CombinedFilter
+type CalibratedFilter = ReferenceFilter | RecognizerFilter | CombinedFilter
 
 FACE_SIDE_MAX = 256
 """The largest size at which real faces are kept for the face recogniser, which sees 150 pixels of each."""
@@ -260,7 +260,7 @@ class ReferenceFaces:
             yield replace(self, version=version, rules=rules, also=())
 
     def to_json(self) -> dict[str, Any]:
-        saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
+        saved: dict[str, Any] = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
         for name in ("training_run", "is_fine_tuned", "trained_sets", "is_default", "private_run"):
             del saved[name]  # no decision of a worker or a stopped run depends on them
         del saved["also"], saved["is_inherited"]
@@ -274,7 +274,7 @@ class ReferenceFaces:
 
     @classmethod
     def from_json(cls, saved: Mapping[str, Any]) -> Self:
-        values = dict(saved, path=Path(saved["path"]), people=PeopleRule(saved["people"]))
+        values: dict[str, Any] = dict(saved, path=Path(saved["path"]), people=PeopleRule(saved["people"]))
         values["rules"] = ReadingRules.recorded_as(values.pop(READING_RULES, None))
         if values.setdefault("version", FIRST_VERSION) not in range(FIRST_VERSION, VERSION + 1):
             raise ValueError(f"its release filter has an unknown version, {values['version']!r}")

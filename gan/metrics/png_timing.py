@@ -9,7 +9,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
-from typing import TypeVar
 
 from facechain.consensus.image_records import Record, Records
 from facechain.gan.data.datasets import Pixels
@@ -17,8 +16,6 @@ from facechain.gan.faces.generation import describe_object
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.media.pixels.png_encoding import encode_png
-
-Result = TypeVar("Result")
 
 IMAGES_MAX = 1_000
 """Maximum number of images on which PNG encoding is timed. More would not change the mean."""
@@ -69,7 +66,7 @@ def _commit(decoded: list[DecodedImage], files: list[bytes]) -> bytes:
     return Records.of(records).root()
 
 
-def _timed(work: Callable[[], Result]) -> tuple[Result, float]:
+def _timed[Result](work: Callable[[], Result]) -> tuple[Result, float]:
     started = time.thread_time()
     result = work()
     return result, time.thread_time() - started

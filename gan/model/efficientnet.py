@@ -111,7 +111,7 @@ def weights_file(number: int) -> Path:
         return _packaged_file(number)
     try:
         return LITE1.download()
-    except (CheckpointError, MissingPackageError):
+    except CheckpointError, MissingPackageError:
         with suppress(ImportError):  # a stopped run on a machine without a connection may have begun with it
             return _packaged_file(number)
         raise

@@ -86,5 +86,5 @@ def flat_fields(fields: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
 def _read_value(text: str) -> object:
     try:
         return parse_json(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text

@@ -119,7 +119,8 @@ def read_labels(run: Path) -> PortraitLabels | None:
         raise CheckpointError(
             f"cannot read the labels {path}: {error}", advice="delete the file; training will create it again"
         ) from error
-    return PortraitLabels(**stored | {"digest": str(stored["digest"])})
+    stored["digest"] = str(stored["digest"])
+    return PortraitLabels(**stored)
 
 
 def label_portraits(
@@ -212,5 +213,5 @@ def _framed(images: Pixels, framing: NDArray[np.complex128]) -> Pixels:
 def _geometry(values: Floats, placements: NDArray[np.complex128]) -> Floats:
     middle, step = placements @ (1, _FACE_MIDDLE), placements[:, 1]
     columns = (values[:, 2], middle.real, np.angle(step), values[:, 1], middle.imag, np.log(np.abs(step)))
-    geometry = np.column_stack(columns)
+    geometry: NDArray[np.floating] = np.column_stack(columns)
     return np.asarray(geometry - np.median(geometry, axis=0), dtype=np.float32)

@@ -210,7 +210,7 @@ class PortraitTrainer(Trainer):
                 [focused(layer, focus) for layer in redrawn],
                 [focused(layer, focus) for layer in real_layers],
             ).sum(),
-            "shared": torch.stack(list(map(shared_error, redrawn, real_layers))).sum(),
+            "shared": torch.stack(list(map(shared_error, redrawn, real_layers, strict=True))).sum(),
             "critic": generator_margin_loss(margins),
         }, margins
 

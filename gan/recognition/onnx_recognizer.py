@@ -11,7 +11,7 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import astuple, dataclass
 from pathlib import Path
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 import cv2
 import numpy as np
@@ -38,7 +38,7 @@ FILE_BYTES_MAX: Final = 2**31
 RGB: Final = 3
 FORM_ADVICE: Final = "specify an ONNX file that takes one aligned face of 112x112 pixels and returns one vector, as ArcFace does"
 
-Face: TypeAlias = tuple[Pixels, Array]
+type Face = tuple[Pixels, Array]
 """An RGB image, and the five landmarks of a face in it."""
 
 
@@ -70,7 +70,7 @@ class Window:
         return cls(left=left, top=top, right=right, bottom=bottom)
 
     def __and__(self, other: Window) -> Window:
-        left, top, right, bottom = map(max, astuple(self), astuple(other))
+        left, top, right, bottom = map(max, astuple(self), astuple(other), strict=True)
         return Window(left=left, top=top, right=right, bottom=bottom)
 
     def apply(self, crop: Pixels) -> Pixels:

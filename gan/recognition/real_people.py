@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -35,7 +35,7 @@ from .similarity import (
     unit_rows,
 )
 
-Progress: TypeAlias = Callable[[str, int, int | None], object]
+type Progress = Callable[[str, int, int | None], object]
 """A callback that gets the name of a step, the amount done, and the total if that is known."""
 
 COHORT_PEOPLE_MAX: Final = 2_000

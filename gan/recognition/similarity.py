@@ -8,14 +8,14 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 import numpy as np
 from numpy.typing import NDArray
 
-Floats: TypeAlias = NDArray[np.float32]
-Numbers: TypeAlias = NDArray[np.int64]
-OnRows: TypeAlias = Callable[[int], object]
+type Floats = NDArray[np.float32]
+type Numbers = NDArray[np.int64]
+type OnRows = Callable[[int], object]
 """A callback that gets the number of embeddings that have been compared so far."""
 
 TILE_ROWS: Final = 1_024

@@ -217,7 +217,7 @@ class RecordedFolder(ResultFolder):
             return self._read(name)
         except ConnectionError:
             raise
-        except (FileRejected, OSError):
+        except FileRejected, OSError:
             return b""
 
     def _files(self) -> Source:

@@ -155,7 +155,7 @@ def _in_srgb(samples: Array, header: Image.Image, codes: ColourCodes | None) -> 
     rgb = np.ascontiguousarray(samples if samples.dtype == np.uint8 else samples >> 8, np.uint8)
     try:
         return _with_profile(rgb, header), () if codes is None else (CODES_UNKNOWN,)
-    except (ImageCms.PyCMSError, OSError, TypeError, ValueError):
+    except ImageCms.PyCMSError, OSError, TypeError, ValueError:
         return rgb, (PROFILE_UNUSABLE,)
 
 

@@ -14,14 +14,13 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import IO, TYPE_CHECKING, Final, Self, TypeVar
+from typing import IO, TYPE_CHECKING, Final, Self
 
 from facechain.consensus.base.hashing import HASH_BYTES, sha256
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import Provenance
 
-ItemT = TypeVar("ItemT")
 
 ATTACHMENT_BYTES_MAX: Final = 2**31
 """Size limit of one attachment, which a node must hash within the time of one request."""
@@ -121,7 +120,7 @@ def pieces_of(file: IO[bytes]) -> Iterator[bytes]:
         yield piece
 
 
-def in_requests(
+def in_requests[ItemT](
     files: Iterable[ItemT], size_of: Callable[[ItemT], int], max_bytes: int = PIECE_BYTES
 ) -> Iterator[list[ItemT]]:
     """Split `files` into groups that each fit into one request.

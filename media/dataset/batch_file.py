@@ -75,6 +75,6 @@ def starts_as_json(data: bytes) -> bool:
     try:
         check_depth(text)
         json.JSONDecoder().raw_decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True

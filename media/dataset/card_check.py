@@ -210,7 +210,7 @@ def _read_settings(contents: Contents, name: str) -> dict[Any, Any] | None:
         ):
             raise ValueError(f"it has more than {_ALIASES_MAX} aliases")
         return dict(yaml.safe_load(text) or {})
-    except (yaml.scanner.ScannerError, yaml.parser.ParserError):
+    except yaml.scanner.ScannerError, yaml.parser.ParserError:
         return None
     except yaml.YAMLError as error:
         raise ValueError(" ".join(str(error).split())) from error

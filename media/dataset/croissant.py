@@ -233,7 +233,7 @@ def with_croissant_title(
 def _json_object(text: str) -> dict[str, Any] | None:
     try:
         content = parse_json(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return content if isinstance(content, dict) else None
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
+from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self
 
 from facechain.media.files.listed_paths import PATH_BYTES_MAX, why_unsafe
 from facechain.system.errors import FileRejected
@@ -23,7 +23,6 @@ from .attachments import ATTACHMENT_BYTES_MAX, RecordedFile
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
-Place = TypeVar("Place", str, int)
 
 FORMAT: Final = "facechain-file-list-1"
 FORMAT_WITH_SHARDS: Final = "facechain-file-list-2"
@@ -171,7 +170,9 @@ def shard_holding(path: str, shards: Container[str]) -> str | None:
     return None
 
 
-def in_record_order(images: Iterable[tuple[bytes, Place]], file_hashes: Iterable[bytes]) -> list[Place]:
+def in_record_order[Place: (str, int)](
+    images: Iterable[tuple[bytes, Place]], file_hashes: Iterable[bytes]
+) -> list[Place]:
     """Return the location of each listed image, in the order of the records' `file_hashes`.
 
     `images` pairs each image's hash with its location, which is a path or the offset of its line in the list.

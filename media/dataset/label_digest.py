@@ -84,7 +84,7 @@ def committed_columns(details: Mapping[str, str]) -> tuple[str, ...]:
     """Return the names of the columns whose digest a stage records. A malformed list names none."""
     try:
         names = parse_json(details.get(COLUMNS_DETAIL, "[]"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ()
     return tuple(name for name in names if isinstance(name, str)) if isinstance(names, list) else ()
 

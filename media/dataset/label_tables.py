@@ -315,7 +315,7 @@ def read_sidecar(name: str, data: bytes) -> LabelRow:
     """
     try:
         content = parse_json(decode_text(data, "replace"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         content = None
     if not isinstance(content, dict):
         raise FileRejected(f"{name} is not a JSON object")

@@ -50,7 +50,7 @@ def is_same_value(cell: object, label: object, *, ignores_case: bool = False) ->
     if isinstance(label, dict) and isinstance(structure, dict):
         return all(is_same_value(structure.get(key), label.get(key)) for key in {*label, *structure})
     if isinstance(label, list) and isinstance(structure, list):
-        return len(label) == len(structure) and all(map(is_same_value, structure, label))
+        return len(label) == len(structure) and all(map(is_same_value, structure, label, strict=True))
     return False
 
 

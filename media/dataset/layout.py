@@ -143,7 +143,7 @@ def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], by
         try:
             # Without its zeros, text in UTF-16 is recognised too.
             return read(prefix + name).replace(b"\0", b"") if has(prefix + name) else b""
-        except (OSError, FileRejected):
+        except OSError, FileRejected:
             return b""
 
     is_registered = _OWN_FORMAT in content(REGISTRATION_FILE)

@@ -58,7 +58,7 @@ class PublishedLabels:
             raise FileRejected(f"{PUBLISHED_LABELS_FILE} does not match the registered file")
         try:
             content = parse_json(original)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             content = None
         match content:
             case {"format": str(version)} if version != FORMAT:

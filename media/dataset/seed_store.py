@@ -160,7 +160,7 @@ class SeedStore:
         try:
             if not self.has(seed):
                 self.keep_private(seed)
-        except (ConfigError, OSError):
+        except ConfigError, OSError:
             return ""
         for use in revealed:
             if use != UNKNOWN_USE:

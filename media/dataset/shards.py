@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, suppress
 from enum import Enum, auto
 from pathlib import Path
-from typing import IO, TypeAlias
+from typing import IO
 from urllib.parse import quote
 
 from facechain.media.files.image_finder import is_image
@@ -32,7 +32,7 @@ from facechain.system.files.zip_bomb_limits import NestingBudget
 from .columnar_files import describe_columnar, read_rows
 from .forms import is_columnar, is_opaque
 
-OpenFile: TypeAlias = Callable[[], AbstractContextManager[IO[bytes]]]
+type OpenFile = Callable[[], AbstractContextManager[IO[bytes]]]
 
 
 class ShardForm(Enum):

@@ -12,7 +12,7 @@ from __future__ import annotations
 import cmath
 import math
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import cv2
 import numpy as np
@@ -20,8 +20,8 @@ from numpy.typing import NDArray
 
 from .crop_geometry_and_attributes import TEMPLATE
 
-Array: TypeAlias = NDArray[Any]
-Box: TypeAlias = tuple[int, int, int, int]
+type Array = NDArray[Any]
+type Box = tuple[int, int, int, int]
 """A rectangle of pixels as (left, top, right, bottom). Right and bottom are exclusive, as in a slice."""
 
 LANDMARKS: Final[Array] = TEMPLATE.astype(float) @ (1, 1j)

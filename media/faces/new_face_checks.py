@@ -7,7 +7,7 @@ because the choice between several synthetic faces would then reveal something a
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 import cv2
 import numpy as np
@@ -16,7 +16,7 @@ from .alignment import LANDMARKS, Array, Placement
 from .cover_reasons import FillReason
 from .crop_geometry_and_attributes import DETAIL, MARGIN, PADDED_MASK, PADDED_SIDE
 
-Network: TypeAlias = Callable[[Array], Array]
+type Network = Callable[[Array], Array]
 """Finds upright faces in an RGB image. Each row is left, top, width, height, five (x, y) landmarks and a confidence."""
 
 FACE_WIDTH: Final = 35

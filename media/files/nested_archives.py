@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
-from typing import IO, Final, TypeAlias, cast
+from typing import IO, Final, cast
 from zipfile import ZipFile
 
 from facechain.media.formats.identification import format_of
@@ -53,8 +53,8 @@ Each step is a pair (folder or archive, name of an entry in it). The outermost s
 step names the file itself.
 """
 
-_Listed: TypeAlias = FolderSource | ZipSource | TarSource
-OpenArchive: TypeAlias = Callable[[Path, AbstractContextManager[IO[bytes]]], ZipSource | TarSource]
+type _Listed = FolderSource | ZipSource | TarSource
+type OpenArchive = Callable[[Path, AbstractContextManager[IO[bytes]]], ZipSource | TarSource]
 
 OPEN_ARCHIVES_MAX: Final = 32
 """The most zip files that a process keeps open, given the system's limit. Further ones are reopened for each read."""

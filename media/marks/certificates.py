@@ -12,7 +12,7 @@ import itertools
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -54,8 +54,6 @@ RENEWAL_DAYS: Final = 30
 RENEW_ADVICE: Final = "renew the certificate and replace its files; no restart is needed"
 
 _BAD_EXTENSIONS: Final = (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
-
-_Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 
 class CertificateExpiredError(CertificateError):
@@ -246,7 +244,7 @@ def is_issued_under(chain: Sequence[x509.Certificate], roots: bytes) -> bool:
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
@@ -299,7 +297,9 @@ def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes) -
     return True
 
 
-def _extensions(certificate: x509.Certificate, kind: type[_Extension]) -> list[_Extension]:
+def _extensions[ExtensionT: x509.ExtensionType, Extension: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[ExtensionT]
+) -> list[ExtensionT]:
     return [item.value for item in certificate.extensions if isinstance(item.value, kind)]
 
 

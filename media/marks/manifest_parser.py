@@ -203,7 +203,7 @@ def maps_in(content: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
 def _read_json(data: bytes) -> Any:
     try:
         return parse_json(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -217,7 +217,7 @@ def _value(value: object) -> bytes:
     if isinstance(value, str):
         try:
             return base64.b64decode(value, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return value.encode()
     return value if isinstance(value, bytes) else b""
 

@@ -282,7 +282,7 @@ class Marker:
         """
         try:
             return bytes.fromhex(self._registration_in(marked)[self._watermarks.field])
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return None
 
     def accepts_without_watermark(self, marked: bytes) -> bool:
@@ -481,7 +481,7 @@ def _seed_of(code: bytes | None, registration: dict[str, Any]) -> bytes | None:
     try:
         seed = bytes.fromhex(registration[SEED])
         return seed if code is not None and watermark_code(seed, split_code(code)[1]) == code else None
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
 
 

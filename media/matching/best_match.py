@@ -6,7 +6,7 @@ Both the client and the node use this module.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from .comparison import Comparison, ComparisonOutcome
 
@@ -44,11 +44,9 @@ class Compared(Protocol):
         """The result of the pixel comparison; None if the candidate's pixels are unavailable."""
 
 
-N = TypeVar("N", bound=Nominated)
-C = TypeVar("C", bound=Compared)
-
-
-async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
+async def choose_best_match[N: Nominated, C: Compared](
+    nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]
+) -> C | None:
     """Pick the registered image that best matches the image being checked, or return None if none matches.
 
     `nominated` lists the registered images with a similar perceptual hash, closest first. `examine` compares
@@ -86,7 +84,9 @@ async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Await
     return unseen[min(unseen)] if unseen else None
 
 
-async def _first_same(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
+async def _first_same[N: Nominated, C: Compared](
+    nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]
+) -> C | None:
     """Compare registered images with the checked one in turn, and return the first that shows the same image."""
     for item in nominated:
         found = await examine(item)

@@ -113,12 +113,11 @@ def _light(levels: NDArray[Any], transfer: int) -> NDArray[Any]:
         ratio = np.maximum(power - 0.8359375, 0) / (18.8515625 - 18.6875 * power)
         return np.asarray(ratio ** (1 / 0.1593017578125) * 10_000 / WHITE_NITS)
     if transfer == HLG:
-        return np.where(
-            levels > 0.5, (np.exp((levels - 0.55991073) / 0.17883277) + 0.28466892) / 12, levels**2 / 3
-        )
+        bright = (np.exp((levels - 0.55991073) / 0.17883277) + 0.28466892) / 12
+        return np.asarray(np.where(levels > 0.5, bright, levels**2 / 3))
     if transfer == LINEAR:
         return levels
-    return np.where(levels > 0.04045, ((levels + 0.055) / 1.055) ** 2.4, levels / 12.92)
+    return np.asarray(np.where(levels > 0.04045, ((levels + 0.055) / 1.055) ** 2.4, levels / 12.92))
 
 
 def _to_xyz(primaries: int) -> NDArray[Any]:

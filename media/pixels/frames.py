@@ -49,7 +49,7 @@ def decoding() -> Iterator[None]:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             yield
-    except (ImageRejected, MemoryError):
+    except ImageRejected, MemoryError:
         raise
     except ImageUnreadable as error:
         raise ImageRejected(error.code, expected=error.expected, got=error.got) from None
@@ -106,7 +106,7 @@ def is_intact_png(data: bytes) -> bool:
         check_container(data)
         width, height = struct.unpack_from(">II", data, 16)
         return width * height <= LARGE_PIXELS and has_intact_rows(data)
-    except (ImageRejected, DecodeError, struct.error, zlib.error):
+    except ImageRejected, DecodeError, struct.error, zlib.error:
         return False
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from .limits import ImageRejected
 from .open_image import GREY_16, TIFF_BITS, is_negative
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from PIL.Image import Image, Transpose
     from PIL.ImageFile import ImageFile
 
-Samples: TypeAlias = "NDArray[Any]"
-Box: TypeAlias = tuple[int, int, int, int]
+type Samples = NDArray[Any]
+type Box = tuple[int, int, int, int]
 """A rectangle as (left, top, right, bottom)."""
 
 STRIP_PIXELS: Final = 2**15

@@ -71,7 +71,7 @@ def find_further_data(data: bytes) -> str | None:
         return "data in a format that is not searched for further images"
     try:
         return checks[found](data)
-    except (DecodeError, KeyError, struct.error, zlib.error):
+    except DecodeError, KeyError, struct.error, zlib.error:
         return "data that cannot be accounted for"
 
 

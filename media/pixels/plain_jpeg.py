@@ -47,7 +47,7 @@ def decode_plain_jpeg(data: bytes) -> Image | None:
     mode, size = found
     try:
         image = frombytes(mode, size, data, "jpeg", mode, "")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return image if mode == "RGB" else image.convert("RGB")
 

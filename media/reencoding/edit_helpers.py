@@ -12,7 +12,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from functools import cache
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import numpy as np
 from PIL import Image
@@ -21,8 +21,6 @@ from PIL.Image import Transpose
 from facechain.media.formats.identification import format_of
 from facechain.media.pixels.frames import AS_STORED, read_frames
 from facechain.media.pixels.full_depth_frame import RGBA, Box, Frame, Samples, turned
-
-Setting = TypeVar("Setting")
 
 QUALITIES: Final = range(20, 101, 5)
 """The WebP and AVIF qualities that are searched to estimate the original file's quality."""
@@ -130,7 +128,7 @@ def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
     return file.getvalue()
 
 
-def first_sturdy(
+def first_sturdy[Setting](
     settings: Sequence[Setting], encode: Callable[[Setting], bytes], edit: Edit, turn: Transpose | None
 ) -> Setting:
     """Return the first encoder setting under which a pixel edit, such as a watermark, survives with a safety margin.

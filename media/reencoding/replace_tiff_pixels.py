@@ -10,7 +10,7 @@ import struct
 import zlib
 from collections.abc import Iterator, Mapping
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 from PIL.Image import Transpose
@@ -24,7 +24,7 @@ from facechain.media.pixels.open_image import ORIENTATION, TURNS
 from .edit_helpers import Edit, as_stored, channels_of, inks_for
 from .edit_result import EditedFile
 
-Fields: TypeAlias = dict[int, tuple[int, bytes]]
+type Fields = dict[int, tuple[int, bytes]]
 """The fields of a TIFF directory, as (type, value) by tag."""
 
 WIDTH, HEIGHT, BITS, COMPRESSION, PHOTOMETRIC = 256, 257, 258, 259, 262

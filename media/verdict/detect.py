@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.media.marks.facts.reader import read_facts
 from facechain.media.pixels.pixel_hashing import ImageRejected
@@ -19,13 +19,12 @@ if TYPE_CHECKING:
     from .registry_search import Lookup
     from .results import Detection
 
-_T = TypeVar("_T")
 
 NO_FILE: Final = "No file was examined, only pixels, so Content Credentials and metadata were not checked."
 
 
 class _InThread(Protocol):
-    def __call__(self, work: Callable[[], _T], /) -> Awaitable[_T]: ...
+    def __call__[T](self, work: Callable[[], T], /) -> Awaitable[T]: ...
 
 
 async def detect_image(

@@ -27,7 +27,7 @@ def on_date(time: int | str | None) -> str:
             if isinstance(time, str)
             else datetime.fromtimestamp(time / 1_000, UTC)
         )
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return ""
     return f" on {date_text(day)}"
 

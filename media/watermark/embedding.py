@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from types import MappingProxyType
-from typing import Final, TypeAlias
+from typing import Final
 
 import cv2
 import numpy as np
@@ -103,7 +103,7 @@ CANCELLATIONS_MAX: Final = 4
 SAME_PERIOD: Final = 0.02
 """Two watermarks disturb each other much more if their periods differ by less than this fraction."""
 
-Replaced: TypeAlias = bytes | tuple[bytes, ...] | None
+type Replaced = bytes | tuple[bytes, ...] | None
 """The code of a watermark that a new one replaces, or several such codes."""
 
 STRIP_ROWS: Final = 64

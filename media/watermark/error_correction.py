@@ -78,7 +78,7 @@ def encode(word: Word) -> Signs:
     """
     taps = np.array([[generator >> age & 1 for age in range(MEMORY + 1)] for generator in GENERATORS])
     history = np.stack([np.roll(word, age) for age in range(MEMORY + 1)])
-    return (taps @ history % 2 * 2 - 1).T.ravel().astype(np.float32)
+    return np.asarray((taps @ history % 2 * 2 - 1).T.ravel(), np.float32)
 
 
 def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word:

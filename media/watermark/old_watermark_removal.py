@@ -74,7 +74,7 @@ def _fitted_pattern(view: StraightenedImage, carriers: Carriers, rounds: int) ->
     for _ in range(rounds):
         rest = _high_pass(view.light - amplitude * pattern)
         weights = view.inside / (blurred(rest * rest, 1.2) + 0.3)
-        effect = _high_pass(envelope * pattern)
+        effect = _high_pass(np.asarray(envelope * pattern))
         step = blurred(weights * effect * rest, GAIN_SIGMA) / (
             blurred(weights * effect**2, GAIN_SIGMA) + 1e-3
         )

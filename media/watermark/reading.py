@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
     from facechain.media.pixels.pixel_hashing import Pixels
 
-Result = TypeVar("Result")
 
 READABLE_SIDE: Final = 96
 """No watermark is looked for in an image whose shorter side has fewer pixels than this."""
@@ -99,7 +98,9 @@ def read(
     return read_unmoved(grey, ignored) or next(moved, None)
 
 
-def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
+def read_in_file[Result](
+    data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]
+) -> Result | None:
     """Read an image file's watermark with the function `reader`, trying both orientations that the image may have.
 
     `pixels` is the decoded file `data`. For a PNG or WebP, decoding ignores any rotation that the EXIF asks

@@ -102,7 +102,7 @@ class Numbering:
                 and all(type(number) is int and number in NUMBERS for number in numbers.values())
                 and len(set(numbers.values())) == len(numbers)
             )
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, RecursionError:
             is_sound = False
         if not is_sound:
             raise DecodeError(

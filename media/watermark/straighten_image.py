@@ -145,7 +145,8 @@ def shifting(across: float, down: float) -> Matrix:
 
 def resizing(size: tuple[int, ...], new_size: tuple[int, ...]) -> Matrix:
     """Return the 3x3 matrix that maps the pixels of an image to those of a resized copy. Sizes are (width, height)."""
-    return shifting(-0.5, -0.5) @ np.diag([*np.divide(new_size, size), 1]) @ shifting(0.5, 0.5)
+    scaling: Matrix = np.diag([*np.divide(new_size, size), 1])
+    return shifting(-0.5, -0.5) @ scaling @ shifting(0.5, 0.5)
 
 
 def warped(plane: LumaPlane, matrix: Matrix, border: int = cv2.BORDER_CONSTANT) -> tuple[LumaPlane, Matrix]:

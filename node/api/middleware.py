@@ -158,7 +158,7 @@ async def _send_watched(request: web.Request, response: web.StreamResponse, seco
         async with stall_limit(seconds, lambda: sent_bytes(transport), by_average=True):
             await response.prepare(request)
             await response.write_eof()
-    except (ConnectionError, TimeoutError):
+    except ConnectionError, TimeoutError:
         transport.abort()
 
 

@@ -1,12 +1,7 @@
 """Limits the size of dictionaries that serve as caches, by dropping their oldest entries."""
 
-from typing import TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-def put_bounded(entries: dict[K, V], key: K, value: V, limit: int, *, refresh: bool = False) -> None:
+def put_bounded[K, V](entries: dict[K, V], key: K, value: V, limit: int, *, refresh: bool = False) -> None:
     """Set `entries[key]` to `value`, then drop the oldest entries until at most `limit` remain.
 
     A key that is already present keeps its age, unless `refresh` makes it the newest.

@@ -8,13 +8,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable
 from threading import Lock
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class SizedCache(Generic[K, V]):
+class SizedCache[K, V]:
     """A thread-safe cache that drops the least recently used values."""
 
     def __init__(self, limit_bytes: int) -> None:

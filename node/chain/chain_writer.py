@@ -20,7 +20,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial, wraps
-from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Final, Self
 
 from facechain.consensus.base.errors import ConsensusError, RuleViolation
 from facechain.consensus.block import Block, SealedHeader
@@ -41,9 +41,6 @@ from .relayed_statements import Relayed, StatementIntake
 from .templates_on_unwritten_blocks import SpeculativeTemplates
 from .tip_change_types import ChainUpdate, ExecutedPlan
 from .write_lock import PriorityLock
-
-T = TypeVar("T")
-P = ParamSpec("P")
 
 OnChecked = Callable[[Block], None]
 """A callback that relays a new block to peers early, before the block is fully validated and added to the chain.
@@ -89,7 +86,7 @@ class StorePaused(StoreError):
         )
 
 
-def _to_completion(
+def _to_completion[**P, T](
     method: Callable[Concatenate[ChainWriter, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[ChainWriter, P], Coroutine[Any, Any, T]]:
     """Decorate a method that changes the chain or mempool, so that it finishes even if its caller is cancelled."""
@@ -161,19 +158,19 @@ class ChainWriter:
     # Running changes.
 
     @_to_completion
-    async def call(self, work: Callable[[], T]) -> T:
+    async def call[T](self, work: Callable[[], T]) -> T:
         """Run ``work`` in the writer thread while nothing else changes chain or mempool."""
         async with self._turns.of_blocks():
             return await self._run(work)
 
-    async def _shielded(self, change: Coroutine[Any, Any, T]) -> T:
+    async def _shielded[T](self, change: Coroutine[Any, Any, T]) -> T:
         """Run a change to completion even if the caller is cancelled, so that it is never left half done."""
         task = asyncio.create_task(self._noting_failure(change), name="chain change")
         self._changes.add(task)
         task.add_done_callback(self._changes.discard)
         return await asyncio.shield(task)
 
-    async def _noting_failure(self, change: Coroutine[Any, Any, T]) -> T:
+    async def _noting_failure[T](self, change: Coroutine[Any, Any, T]) -> T:
         try:
             return await change
         except StoreError as error:
@@ -200,7 +197,7 @@ class ChainWriter:
         """Wait until the store works. Returns at once if it has not failed."""
         await self._works.wait()
 
-    async def _run(self, work: Callable[[], T]) -> T:
+    async def _run[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     @_to_completion

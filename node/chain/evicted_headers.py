@@ -8,7 +8,7 @@ block is on the active chain. If one is missing, the total is computed from an e
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.block import HEADER_BYTES, unpack_header
@@ -29,7 +29,7 @@ When twice as many have accumulated, the older half is dropped and is read from 
 """
 WORK_BYTES: Final = 32
 
-ChainworkMark: TypeAlias = tuple[bytes, bytes]
+type ChainworkMark = tuple[bytes, bytes]
 """A database row, as (key, value), that records one block's hash and the chain's total work up to that block."""
 
 

@@ -8,14 +8,11 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, ParamSpec
-
-P = ParamSpec("P")
 
 _log = logging.getLogger(__name__)
 
 
-class Listeners(Generic[P]):
+class Listeners[**P]:
     """The callbacks for one kind of event. They are called on the event loop, in order of subscription."""
 
     def __init__(self, what: str) -> None:

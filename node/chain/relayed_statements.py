@@ -81,6 +81,6 @@ class StatementIntake:
         try:
             check_payload_hash(statement)
             statement.decode_payload()
-        except (RuleViolation, DecodeError):
+        except RuleViolation, DecodeError:
             return False
         return statement.has_valid_signature(self._chain.network_id)

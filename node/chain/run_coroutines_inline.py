@@ -8,9 +8,7 @@ coroutine never suspends.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 
 class RunWork(Protocol):
@@ -19,16 +17,16 @@ class RunWork(Protocol):
     Nothing else may change the chain while a step runs.
     """
 
-    async def __call__(self, work: Callable[[], T], /) -> T:
+    async def __call__[T](self, work: Callable[[], T], /) -> T:
         """Run `work` and return its result."""
 
 
-async def run_here(work: Callable[[], T], /) -> T:
+async def run_here[T](work: Callable[[], T], /) -> T:
     """Call `work` in the current thread."""
     return work()
 
 
-def run_synchronously(change: Coroutine[Any, Any, T]) -> T:
+def run_synchronously[T](change: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine without an event loop, and return its result. Raises RuntimeError if it suspends."""
     try:
         change.send(None)

@@ -94,7 +94,7 @@ class SpeculativeTemplates:
             template = build_template(
                 base, chosen, producer=producer, now_ms=now_ms, verified=self._mempool.pool.checked
             )
-        except (MissingNode, ConsensusError):
+        except MissingNode, ConsensusError:
             return None  # the block commits to records that are not stored yet, or the key may not sign it
         return template if template.body.statements else None
 

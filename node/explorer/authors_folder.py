@@ -145,7 +145,7 @@ def _image_paths(
         files = folder.stored_list.images_at(
             numbers, parts=parts, file_hashes=_file_hashes(snapshot, parts), count=data["images"]
         )
-    except (FileRejected, OSError):  # the list does not match the batch, or was deleted meanwhile
+    except FileRejected, OSError:  # the list does not match the batch, or was deleted meanwhile
         return {}
     return {number: file.path for number, file in zip(numbers, files, strict=True) if is_shown(file)}
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from facechain.consensus.audit.anonymization_review_claims import (
     DeclaredReview,
@@ -25,8 +25,6 @@ from facechain.node.api.views.data_sets import DataSetReader
 from facechain.node.api.views.image_registrations import stage_summary
 
 from .batch_model import privacy_view
-
-KeyT = TypeVar("KeyT")
 
 _NO_PRIVACY_RECORD: Final = ("Privacy", "no record")
 
@@ -85,7 +83,7 @@ def _stages_of(part: ShownPart) -> tuple[bytes, ...]:
     return part.author, part.header.model, part.header.filter, part.header.clustering
 
 
-def _count(parts: Sequence[ShownPart], key: Callable[[ShownPart], KeyT]) -> Counter[KeyT]:
+def _count[KeyT](parts: Sequence[ShownPart], key: Callable[[ShownPart], KeyT]) -> Counter[KeyT]:
     counts = Counter[KeyT]()
     for part in parts:
         counts[key(part)] += part.header.record_count

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.anonymization_review_claims import DeclaredReview, ReviewRecord
 from facechain.consensus.audit.declared_image_kind import has_replaced_faces
@@ -45,7 +45,7 @@ _POSITIONS: Final = {
     name: {value: at for at, value in enumerate(values)} for name, values in ATTRIBUTES.items()
 }
 
-Column: TypeAlias = "NDArray[np.unsignedinteger[Any]]"
+type Column = NDArray[np.unsignedinteger[Any]]
 
 
 class PartLabels:

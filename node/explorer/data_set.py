@@ -244,7 +244,9 @@ def data_set_view(
         "is_pruned": len(ids) < len(parts.linked),
         "parts": [part.hex() for part in ids],
         "facts": facts_view(
-            snapshot, objects, list(map(partial(_shown_part, snapshot), parts.places, headers, of_parts))
+            snapshot,
+            objects,
+            list(map(partial(_shown_part, snapshot), parts.places, headers, of_parts, strict=True)),
         ),
         "generator": generator_view(snapshot, objects, ids, headers[0]),
         "publication": publication.value,

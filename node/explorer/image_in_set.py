@@ -87,6 +87,6 @@ def _path(
         (file,) = folder.stored_list.images_at(
             [number], parts=parts.ids, file_hashes=parts.file_hashes(snapshot), count=parts.images
         )
-    except (FileRejected, OSError):  # the list does not match the batch, or was deleted meanwhile
+    except FileRejected, OSError:  # the list does not match the batch, or was deleted meanwhile
         return None
     return None if file.is_packed else file.path

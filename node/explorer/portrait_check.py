@@ -67,7 +67,7 @@ class PortraitChecks:
 
         try:
             return self._outcomes.get(key) or await self.tasks.run(key, check_and_keep, wait_seconds)
-        except (ApiProblem, CannotRegenerate, StorageUnavailable):
+        except ApiProblem, CannotRegenerate, StorageUnavailable:
             return None
 
 

@@ -129,7 +129,7 @@ def _read(text: str) -> tuple[str | None, str, tuple[str, ...]]:
     try:
         tokens = markdown.parse(text, references)
         opening = _shortened(_first_paragraphs(markdown, tokens, references))
-    except (TimeoutError, RecursionError):
+    except TimeoutError, RecursionError:
         return None, "", ()
     links = _Links(tokens)
     for token in tokens:

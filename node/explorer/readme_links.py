@@ -56,6 +56,6 @@ def _search(folder: ServedFolder, paths: frozenset[str], _snapshot: ChainSnapsho
                     folders[file.is_image].add(parent)
                 parent = parent.rpartition("/")[0]
             previous[file.is_image] = file.path
-    except (FileRejected, OSError):
+    except FileRejected, OSError:
         return None
     return LinkedFiles(files=files, folders=frozenset(folders[False]), image_folders=frozenset(folders[True]))

@@ -15,7 +15,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from functools import partial
-from typing import Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, cast
 
 from aiohttp import web
 
@@ -44,8 +44,6 @@ LARGE_PAGES_MAX: Final = REQUESTS_MAX // 2
 """Most requests for pages of large sets at a time, so that they leave room for other visitors' requests."""
 _ENTRY_BYTES: Final = 4_096
 
-T = TypeVar("T")
-
 
 class Index(Protocol):
     """An index that can be cached."""
@@ -55,7 +53,6 @@ class Index(Protocol):
         """An estimate of the memory that it takes."""
 
 
-IndexT = TypeVar("IndexT", bound=Index)
 _Build = Callable[[ChainSnapshot], Index | None]
 
 
@@ -68,7 +65,7 @@ class PageIndexes:
         self.built: dict[Hashable, Index | None] = {}
         """The results that this request has waited for. The cache may drop them before they are used."""
 
-    def get(
+    def get[IndexT: Index](
         self,
         snapshot: ChainSnapshot,
         key: Hashable,
@@ -101,7 +98,9 @@ class SetIndexes:
         self._building: SharedTasks[Index | None] = SharedTasks("indexing data sets", WAITING_MAX)
         self._large_pages = 0
 
-    async def prepare_set(self, batch: bytes, page: Callable[[PageIndexes], Awaitable[T]]) -> tuple[T, bool]:
+    async def prepare_set[T](
+        self, batch: bytes, page: Callable[[PageIndexes], Awaitable[T]]
+    ) -> tuple[T, bool]:
         """Like `prepare`, for a page that reads all of a batch. If the batch is large, other visitors do not wait.
 
         Raises:
@@ -118,7 +117,7 @@ class SetIndexes:
         finally:
             self._large_pages -= 1
 
-    async def prepare(self, page: Callable[[PageIndexes], Awaitable[T]]) -> tuple[T, bool]:
+    async def prepare[T](self, page: Callable[[PageIndexes], Awaitable[T]]) -> tuple[T, bool]:
         """Return the values that `page` computes, and whether an index that it needs is still being built.
 
         `page` is called again if an index that it lacked becomes ready within `WAIT_SECONDS`.
@@ -162,7 +161,9 @@ def _is_large(batch: bytes, snapshot: ChainSnapshot) -> bool:
     return parts.images > SMALL_IMAGES or (file_list is not None and file_list.size_bytes > SMALL_FILE_BYTES)
 
 
-def _keep(kept: SizedCache[Hashable, Index], key: Hashable, index: IndexT | None) -> IndexT | None:
+def _keep[IndexT: Index](
+    kept: SizedCache[Hashable, Index], key: Hashable, index: IndexT | None
+) -> IndexT | None:
     if index is not None:
         kept.put(key, index, _ENTRY_BYTES + index.memory_bytes)
     return index

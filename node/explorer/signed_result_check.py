@@ -43,7 +43,7 @@ def _later_reasons(snapshot: ChainSnapshot, registration: Any) -> tuple[Reason, 
     try:
         batch, pixels = bytes.fromhex(registration["batch"]), bytes.fromhex(registration["pixel_hash"])
         stated, position = Result(registration["result"]), index(registration["record_index"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return ()
     if not len(batch) == len(pixels) == HASH_BYTES:
         return ()

@@ -197,7 +197,7 @@ class BlockIndex:
         """Return the highest marked height up to `height` at which `chain` has the block that was indexed."""
         query = "SELECT height, hash FROM marks WHERE height <= ? ORDER BY height DESC LIMIT 1"
         while rows := self._rows(query, height):
-            height, block_hash = rows[0]
+            height, block_hash = int(rows[0][0]), rows[0][1]
             if chain.block_hash(height) == block_hash:
                 return height
             height -= 1

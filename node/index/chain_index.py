@@ -12,7 +12,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.block import Body, SealedHeader
@@ -56,7 +56,6 @@ LARGE_BODY_BYTES = 2**17
 DECODED_BYTES = 1_024
 """Estimated memory that one small decoded statement, or the bookkeeping of one cached value, takes."""
 
-T = TypeVar("T")
 DerivedCache = SizedCache[Hashable, object]
 
 _PLACE = struct.Struct(">QI")
@@ -261,7 +260,7 @@ class ChainReader:
         A value is the block's decoded body or, if the block was pruned, the statements that remain of it.
         """
 
-    def cached(self, key: Hashable, compute: Callable[[], T], size_bytes: Callable[[T], int]) -> T:
+    def cached[T](self, key: Hashable, compute: Callable[[], T], size_bytes: Callable[[T], int]) -> T:
         """Return a value that is derived from the chain, computing it only if no snapshot has done so lately.
 
         `key` must determine the value on every branch, for example by a block's hash. Do not change the value.

@@ -103,7 +103,7 @@ class Segment:
             rows, distances = near
             ranked = np.unique((distances.astype(np.int64) << 32 | rows)[rows < self.count])
             ranked = (ranked[np.argsort(ranked % (1 << 32))] if oldest else ranked)[:limit]
-            found += ((*divmod(rank, 1 << 32), number) for rank in ranked.tolist())
+            found += ((rank >> 32, rank % (1 << 32), number) for rank in ranked.tolist())
         if scanned:
             near_rows = scan(
                 self.hashes[: self.count], [wanted[number] for number in scanned], limit, oldest=oldest

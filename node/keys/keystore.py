@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from types import MappingProxyType
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -41,10 +41,8 @@ SHOWN_CHARACTERS: Final = 80
 """Maximum number of characters of an invalid name or line that an error message quotes."""
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
-Ask: TypeAlias = Callable[[str], bytes]
+type Ask = Callable[[str], bytes]
 """A callback that returns the passphrase for the key with the given name."""
-
-AnyKey = TypeVar("AnyKey", LedgerKey, NodeKey)
 
 
 class KeyKind(StrEnum):
@@ -137,7 +135,7 @@ def inspect_key_file(path: Path) -> KeyInfo:
     return _inspect(path, _read(path))
 
 
-def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
+def read_key_file[AnyKey: (LedgerKey, NodeKey)](path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
     """Load a private key of type `key_type`, calling `ask` for the passphrase if the file is encrypted.
 
     Raises:

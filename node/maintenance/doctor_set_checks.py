@@ -55,7 +55,10 @@ def examine_sets(sets: Mapping[str, Any], data_dir: Path | None = None) -> Itera
     for (state, advice), ids in by_advice.items():
         yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", advice)
     if not by_advice:
-        yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
+        yield good(
+            "data sets",
+            "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values(), strict=True)]),
+        )
 
 
 def _advice_for(state: str, put_back: Step, data_dir: Path | None) -> str | None:

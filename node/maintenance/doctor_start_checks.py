@@ -16,7 +16,7 @@ from facechain.consensus.params import Genesis
 from facechain.media.files.image_finder import join_names
 from facechain.media.marks.facts.trust_lists import load_trust_lists
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.keys.keystore import SUFFIX, AnyKey, KeyRefused, inspect_key_file, read_key_file
+from facechain.node.keys.keystore import SUFFIX, KeyRefused, inspect_key_file, read_key_file
 from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.maintenance.backups.loss_plan import describe_loss
 from facechain.node.repair_advice import PRUNED_SETS, Notice, damaged_key
@@ -72,7 +72,9 @@ def _key_path(layout: DataDir, key: str) -> Path:
     return Path(key).expanduser() if "/" in key or key.endswith(SUFFIX) else layout.keys / f"{key}{SUFFIX}"
 
 
-def _key(name: str, path: Path, kind: type[AnyKey], passphrase: bytes | None) -> Iterator[DoctorFinding]:
+def _key[AnyKey: (LedgerKey, NodeKey)](
+    name: str, path: Path, kind: type[AnyKey], passphrase: bytes | None
+) -> Iterator[DoctorFinding]:
     if not path.exists():
         yield problem(name, f"{path} does not exist", Step("if it is lost, ", damaged_key(path)))
         return
@@ -104,7 +106,7 @@ def examine_store(config: NodeConfig) -> Iterator[DoctorFinding]:
     """Check that a stopped node can start on its store, and that the store has lost nothing."""
     try:
         genesis = read_genesis(config.genesis_file)
-    except (OSError, ConsensusError):  # that has a finding of its own
+    except OSError, ConsensusError:  # that has a finding of its own
         return
     try:
         lost, pruned = _read_store(config.layout, genesis)

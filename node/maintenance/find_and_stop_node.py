@@ -48,7 +48,7 @@ def api_address(layout: DataDir) -> str | None:
     """
     try:
         content = parse_json(layout.run_file.read_bytes())
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return None
     return content["api"] if isinstance(content, dict) and isinstance(content.get("api"), str) else None
 

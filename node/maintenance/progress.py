@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol
 
 STEP_ROWS = 256
 """Number of rows or blocks between two progress reports."""
@@ -22,7 +20,7 @@ def silent(_part: str, _done: int, _total: int, /) -> None:
     """Ignore progress reports. This is the default callback."""
 
 
-def with_progress(
+def with_progress[T](
     items: Iterable[T], progress: Progress, part: str, total: int, start: int = 1
 ) -> Iterator[T]:
     """Yield `items`, and report progress after every `STEP_ROWS` of them and at the end.

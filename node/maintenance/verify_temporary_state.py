@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 import lmdb
 
@@ -12,8 +12,6 @@ from facechain.consensus.base.kv import Bucket, Delta
 from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_store import NEW_FORMAT
 from facechain.system.files.temporary import temporary_folder
-
-ResultT = TypeVar("ResultT")
 
 MAP_BYTES: Final = 1 << 38
 """The largest map that is tried. A map takes address space, which `ulimit -v` may limit, even while it is empty."""
@@ -78,7 +76,7 @@ def scratch_state(map_bytes: int = MAP_BYTES) -> Iterator[ScratchState]:
             transaction.abort()
 
 
-def with_scratch_state(reader: Reader, work: Callable[[ScratchState], ResultT]) -> ResultT:
+def with_scratch_state[ResultT](reader: Reader, work: Callable[[ScratchState], ResultT]) -> ResultT:
     """Call `work` with an empty temporary state that is sized for the store of `reader`, and return its result.
 
     If the state fills up, `work` is called again with a larger, empty one.

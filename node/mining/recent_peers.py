@@ -35,7 +35,7 @@ class RecentPeers:
             content = parse_json(self._path.read_bytes())
             days = content["peers"] if content["format"] == FORMAT else {}
             self._days = {bytes.fromhex(key): int(day) for key, day in days.items()}
-        except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        except OSError, ValueError, KeyError, TypeError, AttributeError:
             self._days = {}
 
     @property

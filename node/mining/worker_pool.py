@@ -177,7 +177,7 @@ class MiningWorkerPool:
                     self._on_failure(await slot.process.stdout.readexactly(report.nonce))
                 else:
                     self._on_report(slot, report)
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 await self._restart(slot, slot.process)
 
     def _on_task_end(self, task: asyncio.Task[None]) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from facechain.consensus.audit.counting_statements import disputed_since
 from facechain.consensus.audit.revocation import WITHDRAWING_STAGES
@@ -22,7 +22,7 @@ from facechain.node.index.chain_index import ChainReader, Place, batch_reference
 from .related_statements import PlacedStatement, RelatedStatements
 from .revocation_status import RevocationReader
 
-Positions: TypeAlias = frozenset[int | None]
+type Positions = frozenset[int | None]
 """Positions of images in a batch. The element None means all of them."""
 
 _NONE: Final[Positions] = frozenset()

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import Final, NamedTuple, cast
 
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.revocation import Cause
@@ -31,8 +31,6 @@ from .file_serving_status import CLAIMS_MAX, FileStates
 from .key_successors import with_successors
 from .related_statements import RelatedStatements
 from .revocation_status import RevocationReader
-
-T = TypeVar("T")
 
 KEPT_BYTES: Final = 48 * 2**20
 FILES_SAMPLED: Final = 256
@@ -321,7 +319,7 @@ class LeftOutReader:
         return None if self._hidden_ids.isdisjoint(deciding) else LeftOut.HIDDEN
 
 
-def spread(items: Sequence[T], count: int) -> list[T]:
+def spread[T](items: Sequence[T], count: int) -> list[T]:
     """Return at most `count` evenly spaced items."""
     count = min(count, len(items))
     return [items[at * len(items) // count] for at in range(count)]

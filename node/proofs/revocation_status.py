@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import (
@@ -41,7 +41,7 @@ REGISTRATIONS_MAX: Final = 16
 Audits have the same limit.
 """
 
-Withdrawals: TypeAlias = tuple[tuple[bytes, str], ...]
+type Withdrawals = tuple[tuple[bytes, str], ...]
 """The author and the reason of each withdrawal."""
 
 

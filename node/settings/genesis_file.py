@@ -78,7 +78,7 @@ class GenesisDocument:
         """The public keys of the administrators who have not signed the genesis yet."""
         return tuple(key for key in self.genesis.administrators if key not in self.signatures)
 
-    def signed(self, key: LedgerKey) -> "GenesisDocument":
+    def signed(self, key: LedgerKey) -> GenesisDocument:
         """Return a copy of the document that is also signed by `key`.
 
         Raises:
@@ -130,13 +130,13 @@ class GenesisDocument:
         return json.dumps(content, indent=2, ensure_ascii=False) + "\n"
 
     @classmethod
-    def of(cls, genesis: Genesis) -> "GenesisDocument":
+    def of(cls, genesis: Genesis) -> GenesisDocument:
         """Convert a fully signed genesis to the form in which it is written to genesis.json."""
         signatures = dict(zip(genesis.administrators, genesis.signatures, strict=True))
         return cls(genesis=replace(genesis, signatures=()), signatures=signatures)
 
     @classmethod
-    def decode(cls, text: str) -> "GenesisDocument":
+    def decode(cls, text: str) -> GenesisDocument:
         """Parse the text of a genesis file, which may lack signatures, and verify those that it has.
 
         Raises:

@@ -66,7 +66,7 @@ def read_marker(store: Path) -> BackupMarker | None:
             contents_sha256=fields["contents_sha256"],
             with_keys=fields.get("with_keys") is True,
         )
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except (ValueError, KeyError, TypeError) as error:
         raise BackupUnusable(

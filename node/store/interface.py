@@ -16,9 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
-from typing import Protocol, Self, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol, Self
 
 
 class Reader(Protocol):
@@ -70,7 +68,7 @@ class Store(Protocol):
     def read(self) -> AbstractContextManager[Reader]:
         """Return a context manager that yields a consistent snapshot of the store."""
 
-    def transact(self, change: Callable[[Writer], T], /) -> T:
+    def transact[T](self, change: Callable[[Writer], T], /) -> T:
         """Run `change` in a write transaction, commit durably, and return its result."""
 
     def close(self) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import lmdb
 
@@ -32,8 +32,6 @@ from .lmdb_transaction import LmdbReader, LmdbWriter, MapIsFull
 from .meta_keys import stored_number
 from .schema import BUCKETS, OLDEST_SCHEMA, RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
 from .thread_locks import StoreLocks
-
-T = TypeVar("T")
 
 MAP_BYTES_INITIAL: Final = 64 << 20
 """Size of a new store's memory map. The file itself grows only as data is written."""
@@ -121,7 +119,7 @@ class LmdbStore(Store):
                 reader.end()
                 transaction.abort()
 
-    def transact(self, change: Callable[[Writer], T], /) -> T:
+    def transact[T](self, change: Callable[[Writer], T], /) -> T:
         """Run `change` in a write transaction, commit it to disk, and return its result.
 
         If LMDB's memory map fills up, the map is enlarged and `change` runs again from the start.
@@ -135,7 +133,7 @@ class LmdbStore(Store):
                     with self._environment.begin(write=True) as transaction:
                         writer = LmdbWriter(transaction, self._databases, self._folder)
                         return self._attempt(change, writer)
-                except (MapIsFull, lmdb.MapFullError):
+                except MapIsFull, lmdb.MapFullError:
                     self._grow(writer.written_bytes if writer else 0)
                 except lmdb.Error as error:
                     raise store_error(error, self._folder) from error
@@ -155,7 +153,7 @@ class LmdbStore(Store):
 
             bring_up_to_date(self)
 
-    def _attempt(self, change: Callable[[Writer], T], writer: LmdbWriter) -> T:
+    def _attempt[T](self, change: Callable[[Writer], T], writer: LmdbWriter) -> T:
         """Run the transaction function `change` once, and return its result.
 
         Raises MapIsFull if LMDB ran out of mapped space, even if `change` caught that error or raised

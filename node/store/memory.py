@@ -14,14 +14,12 @@ from contextlib import contextmanager
 from enum import StrEnum
 from itertools import islice
 from threading import Lock
-from typing import Final, TypeVar
+from typing import Final
 
 from .errors import StoreClosed
 from .interface import Reader, Store, Writer
 from .schema import BUCKETS, check_bounds, check_bucket, check_key, check_value
 from .thread_locks import StoreLocks
-
-T = TypeVar("T")
 
 _INSORT_KEYS_MAX: Final = 16
 """Up to this many new keys, inserting each one is faster than sorting the whole list again."""
@@ -234,7 +232,7 @@ class MemoryStore(Store):
                     for table in tables.values():
                         table.readers -= 1
 
-    def transact(self, change: Callable[[Writer], T], /) -> T:
+    def transact[T](self, change: Callable[[Writer], T], /) -> T:
         """Run `change` in a write transaction and return its result. If it raises, no change is kept."""
         with self._gate.writing():
             self._hook(Operation.TRANSACT)

@@ -8,14 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, ItemsView, Iterator, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 from facechain.consensus.block import SealedHeader
 
 from .actions import PeerId
 from .body_assembly import BodyAssembly
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +78,7 @@ class Downloads(dict[bytes, Download]):
             download.assembly = None
 
 
-class _AttributeView(Mapping[bytes, T], Generic[T]):
+class _AttributeView[T](Mapping[bytes, T]):
     """A read-only view that shows one attribute of every block download, keyed by block hash.
 
     The view follows changes to the downloads. A download whose attribute is None is left out.

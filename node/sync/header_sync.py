@@ -95,7 +95,7 @@ class HeaderSync:
             return True
         try:
             return parent.chainwork + check_own_work(sealed, self._rules.params) >= self.worth_storing()
-        except (RuleViolation, DecodeError):
+        except RuleViolation, DecodeError:
             return True  # `accept_header` will reject it and name the rule
 
     # Requests.

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from facechain.system.errors import ConfigError, FileRejected, MissingPackageError
 from facechain.system.install_advice import install_advice
@@ -62,8 +62,6 @@ _MAY_BE_RENEWED: Final = frozenset({S3Trouble.CREDENTIALS, S3Trouble.FORBIDDEN})
 _ONE_FILE_ONLY: Final = frozenset(
     {S3Trouble.MISSING, S3Trouble.ARCHIVED, S3Trouble.FORBIDDEN, S3Trouble.REJECTED, S3Trouble.FAULTY}
 )
-
-ResultT = TypeVar("ResultT")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -212,7 +210,7 @@ class S3Client:
 
         return self._request(path, send, is_object="Key" in parameters)
 
-    def _request(self, path: S3Path, send: Callable[[Any], ResultT], *, is_object: bool) -> ResultT:
+    def _request[ResultT](self, path: S3Path, send: Callable[[Any], ResultT], *, is_object: bool) -> ResultT:
         try:
             return self._repeated(send)
         except MemoryError:
@@ -221,7 +219,7 @@ class S3Client:
             trouble = self._trouble_with(path, error) if is_object else trouble_of(error)
             raise s3_error(trouble, error, str(path)) from error
 
-    def _repeated(self, send: Callable[[Any], ResultT]) -> ResultT:
+    def _repeated[ResultT](self, send: Callable[[Any], ResultT]) -> ResultT:
         """Call `send` with the file system of s3fs, and again after a failure that may have passed."""
         deadline, is_renewed, attempt = time.monotonic() + PATIENCE_SECONDS, False, 0
         while True:

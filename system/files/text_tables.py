@@ -205,6 +205,6 @@ def json_rows(text: str, **options: Any) -> Iterator[tuple[int, str, dict[str, A
             try:
                 check_depth(content)
                 row = decode(content)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 row = None
             yield number, content, row if isinstance(row, dict) else None

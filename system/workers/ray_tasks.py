@@ -80,7 +80,7 @@ def _checking_task(name: str) -> Callable[[str, bytes, list[object]], tuple[str,
 
         try:
             version = importlib.import_module("facechain").__version__
-        except (AttributeError, ImportError):
+        except AttributeError, ImportError:
             version = ""
         if re.split(r"\.post|\+", version)[0] != re.split(r"\.post|\+", expected)[0]:
             return version, False, None

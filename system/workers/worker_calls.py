@@ -14,15 +14,12 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from facechain.system.resources import usable_cores
 
 from .python_process import can_start, worker_program
 from .worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve
-
-ArgumentT = TypeVar("ArgumentT")
-ResultT = TypeVar("ResultT")
 
 WORKERS: Final = min(8, usable_cores())
 OWN_SECONDS: Final = 1.5
@@ -42,7 +39,7 @@ _last_functions: dict[type, object] = {}
 """A worker keeps its last function of each type, so that a neural network in it is not loaded for every call."""
 
 
-def map_in_threads(
+def map_in_threads[ArgumentT, ResultT](
     function: Callable[[ArgumentT], ResultT],
     arguments: Iterable[ArgumentT],
     *,
@@ -91,21 +88,23 @@ class WorkerCalls:
         """Whether the next call goes to a worker."""
         return self._may_start and self._own_seconds >= OWN_SECONDS * self._own_threads
 
-    def call(self, function: Callable[[ArgumentT], ResultT], argument: ArgumentT) -> ResultT:
+    def call[ArgumentT, ResultT](
+        self, function: Callable[[ArgumentT], ResultT], argument: ArgumentT
+    ) -> ResultT:
         """Return `function(argument)`. The function, the argument and the result must be picklable."""
         if self.has_workers:
             try:
                 with self._free:
                     answer = self._pool.answer(pickle.dumps((function, argument)))
                 return cast("ResultT", pickle.loads(answer))  # noqa: S301 - from this process's own worker
-            except (OSError, WorkerDiedError, WorkerStartError):
+            except OSError, WorkerDiedError, WorkerStartError:
                 self._may_start = False
         begun = time.thread_time()
         result = function(argument)
         self._own_seconds += time.thread_time() - begun
         return result
 
-    def map(
+    def map[ArgumentT, ResultT](
         self, function: Callable[[ArgumentT], ResultT], arguments: Iterable[ArgumentT], *, here: bool = False
     ) -> Iterator[ResultT]:
         """Yield `function(argument)` for each argument, in order, with one call for each worker at a time.

@@ -49,7 +49,7 @@ def flip_bits(source: Path, count: int, seed: int) -> Flips:
             result.flips += 1
             try:
                 verify_store(folder, Level.INDEXES)
-            except (StoreDamage, StoreError):
+            except StoreDamage, StoreError:
                 result.found += 1
                 continue
             if rows_of(folder) == sound:

@@ -101,7 +101,7 @@ def mutate_packed(data: bytes, random: Random) -> bytes | None:
         try:
             value = msgpack.unpackb(data[prefix:], strict_map_key=False)
             return data[:prefix] + bytes(msgpack.packb(_changed(value, random)))
-        except (ValueError, TypeError, OverflowError, RecursionError):
+        except ValueError, TypeError, OverflowError, RecursionError:
             continue
     return None
 
@@ -111,7 +111,7 @@ def _mutate_json(data: bytes, random: Random) -> bytes | None:
         try:
             value = json.loads(data[prefix:])
             text = json.dumps(_changed(value, random), ensure_ascii=random.random() < 0.5, default=str)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         if random.random() < 0.2:
             return data[:prefix] + _mutate_text(text.encode(errors="surrogatepass"), random)

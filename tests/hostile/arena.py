@@ -274,7 +274,7 @@ class Arena:
         try:
             tips = [(await self.ask(node, "/v1/status")).get("tip") for node in self.nodes]
             connected = await self.honest_peers()
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             return False
         return None not in tips and len(set(tips)) == 1 and len(connected) == 2
 

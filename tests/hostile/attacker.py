@@ -15,7 +15,7 @@ import ssl
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import DecodeError
@@ -26,8 +26,6 @@ from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.errors import PeerFault
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from facechain.node.wire.tls import client_context
-
-MessageT = TypeVar("MessageT")
 
 BINARY: Final = 2
 CLOSE: Final = 8
@@ -134,7 +132,7 @@ class Socket:
                 return (await self.reader.readuntil(b"\r\n\r\n")).decode("latin-1")
         except asyncio.IncompleteReadError as error:
             return error.partial.decode("latin-1")
-        except (OSError, ssl.SSLError):
+        except OSError, ssl.SSLError:
             return ""
 
     def header(self, length: int, *, opcode: int = BINARY, fin: bool = True, rsv1: bool = False) -> bytes:
@@ -188,7 +186,7 @@ class Socket:
                     pass
         except TimeoutError:
             return False
-        except (OSError, ssl.SSLError):
+        except OSError, ssl.SSLError:
             return True
         return True
 
@@ -284,7 +282,7 @@ class Peer:
         await self.socket.send(encode(wire.Proof(certificate_hash=certificate_hash, signature=signature)))
         await self._expect(wire.Proof)
 
-    async def _expect(self, kind: type[MessageT]) -> MessageT:
+    async def _expect[MessageT](self, kind: type[MessageT]) -> MessageT:
         """Return the next message, which must be of this type; `ended` is set when it is not."""
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
@@ -315,7 +313,7 @@ class Peer:
                     break
                 if opcode == BINARY:
                     await self._take(decode(payload))
-        except (Ended, DecodeError, PeerFault):
+        except Ended, DecodeError, PeerFault:
             pass
         finally:
             if not self.is_deaf:
@@ -356,7 +354,7 @@ class Peer:
         done, _ = await asyncio.wait((self.ended,), timeout=seconds)
         return self.ended.result() if done else ""
 
-    def all(self, kind: type[MessageT]) -> list[MessageT]:
+    def all[MessageT](self, kind: type[MessageT]) -> list[MessageT]:
         """Return what was heard of one type."""
         return [item for item in self.seen if isinstance(item, kind)]
 
@@ -373,7 +371,7 @@ class Peer:
             return False
         return True
 
-    async def hear(self, kind: type[MessageT], seconds: float, count: int = 1) -> bool:
+    async def hear[MessageT](self, kind: type[MessageT], seconds: float, count: int = 1) -> bool:
         """Wait until so many messages of a type came."""
         return await self.until(lambda: self.counts[kind] >= count, seconds)
 
@@ -433,7 +431,7 @@ async def lying_in_wait(
         try:
             await peer.socket.take_upgrade()
             await peer.respond(certificate_hash)
-        except (Ended, StopIteration, PeerFault, DecodeError):
+        except Ended, StopIteration, PeerFault, DecodeError:
             peer.socket.close()
             return
         peers.append(peer)

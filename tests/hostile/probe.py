@@ -37,7 +37,7 @@ def main() -> None:
             try:
                 ask(connection)
                 taken = time.monotonic() - started
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 connection.close()
                 taken = max(TIMEOUT_SECONDS, time.monotonic() - started)
             file.write(f"{started:.6f} {1_000 * taken:.3f}\n")

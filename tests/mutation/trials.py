@@ -26,7 +26,7 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from itertools import zip_longest
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import coverage
 import pytest
@@ -92,7 +92,7 @@ class Trial:
         return self._tests[self._position[0]]
 
 
-Trials: TypeAlias = Generator[Trial, str, str]
+type Trials = Generator[Trial, str, str]
 """Yields each trial of one mutant, is sent that trial's status, and returns the mutant's status."""
 
 

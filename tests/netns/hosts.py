@@ -127,7 +127,7 @@ class HostNode:
     def _run_file_pid(self) -> int | None:
         try:
             found: int = json.loads((self.layout.root / "node.json").read_bytes())["pid"]
-        except (FileNotFoundError, ValueError, KeyError):
+        except FileNotFoundError, ValueError, KeyError:
             return None
         return found
 

@@ -85,7 +85,7 @@ class MempoolMachine(RuleBasedStateMachine):
         except MempoolFull:
             assert statement.sequence == following
             return
-        except (MempoolRefusal, RuleViolation):
+        except MempoolRefusal, RuleViolation:
             return
         assert admitted.known == (statement.id in self.held)
         if admitted.known:

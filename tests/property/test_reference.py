@@ -390,7 +390,7 @@ def both_read(genesis: bytes) -> bool:
     for read in (Genesis.decode, Reference):
         try:
             read(genesis)
-        except (ConsensusError, Rejected):
+        except ConsensusError, Rejected:
             found.append(False)
         else:
             found.append(True)
@@ -450,7 +450,7 @@ def test_mutations_of_a_genesis() -> None:
             changed = replace(genesis, params=replace(defaults, **change))
             try:
                 signed = changed.signed_by(A0).encode()
-            except (OverflowError, ConsensusError):
+            except OverflowError, ConsensusError:
                 continue
             verdicts[both_read(signed)] += 1
     assert verdicts[True] > 80

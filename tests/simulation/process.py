@@ -16,12 +16,10 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from functools import partial
 from itertools import count
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from .events import AT_ONCE_MAX, Violation
 from .links import Crash, Host
-
-T = TypeVar("T")
 
 RESOLUTION_SECONDS: Final = 1e-6
 """Timers this close to now are due, since sums of times are rounded; and waiting takes at least as long."""
@@ -31,7 +29,7 @@ BURIAL_ROUNDS_MAX: Final = 50
 """Tasks that were cancelled so often and still go on will never end."""
 
 
-class ProcessTask(asyncio.Task[T]):
+class ProcessTask[T](asyncio.Task[T]):
     """A task with a hash of its own, since sets of tasks are walked in the order of their hashes."""
 
     def __init__(self, number: int, coro: Coroutine[Any, Any, T], **options: Any) -> None:

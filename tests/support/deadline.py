@@ -3,9 +3,6 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
-
-Found = TypeVar("Found")
 
 POLL_SECONDS = 0.02
 POLL_SECONDS_MAX = 0.1
@@ -22,7 +19,7 @@ def pause_after(waited_seconds: float) -> float:
     return min(POLL_SECONDS_MAX, max(POLL_SECONDS, POLL_SHARE * waited_seconds))
 
 
-def wait_until(condition: Callable[[], Found | None], *, seconds: float, what: str) -> Found:
+def wait_until[Found](condition: Callable[[], Found | None], *, seconds: float, what: str) -> Found:
     """Return the first true value of `condition`, asked again and again; AssertionError long after `seconds`."""
     begun = time.monotonic()
     while True:
@@ -35,7 +32,7 @@ def wait_until(condition: Callable[[], Found | None], *, seconds: float, what: s
         time.sleep(pause_after(waited))
 
 
-async def eventually(
+async def eventually[Found](
     condition: Callable[[], Found | Awaitable[Found | None] | None], *, seconds: float, what: str
 ) -> Found:
     """Return the first true value of a plain or async `condition` without blocking the loop; see `wait_until`."""

@@ -67,6 +67,6 @@ def answers(rpc: Rpc) -> bool:
     """Tell whether a daemon is up."""
     try:
         rpc.another()("getblockcount")
-    except (OSError, RuntimeError, http.client.HTTPException, ValueError):
+    except OSError, RuntimeError, http.client.HTTPException, ValueError:
         return False
     return True

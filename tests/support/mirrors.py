@@ -98,7 +98,7 @@ async def counted(node, whole, *others):
 
     try:
         await node.until(lambda: found() == expected, seconds=30)
-    except (AssertionError, TimeoutError):
+    except AssertionError, TimeoutError:
         assert found() == expected
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any, TypeVar
+from typing import Any
 
 from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.block import Block
@@ -30,8 +30,6 @@ from .live import LiveNode
 
 SECONDS = 60
 
-Kind = TypeVar("Kind", bound=Message)
-
 
 @contextlib.asynccontextmanager
 async def peer_of(
@@ -47,7 +45,7 @@ async def peer_of(
         yield connection
 
 
-async def receive(connection: PeerConnection, kind: type[Kind]) -> Kind:
+async def receive[Kind: Message](connection: PeerConnection, kind: type[Kind]) -> Kind:
     """Return the next message of a type; the others are passed over."""
     async with asyncio.timeout(SECONDS):
         while not isinstance(message := await connection.receive(), kind):

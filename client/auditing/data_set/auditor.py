@@ -10,7 +10,7 @@ from contextlib import ExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from facechain.client.auditing.image.regenerator import RegenerationPolicy
 from facechain.client.auditing.trust.batch_nodes import BatchNodes, find_nodes, remembered_nodes
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 
     from .results import BatchAudit
 
-_Found: TypeAlias = "tuple[Contents, RegisteredBatch, BatchSource | None]"
+type _Found = tuple[Contents, RegisteredBatch, BatchSource | None]
 """A batch folder with its verified batch, and with its own node and network if it has those."""
 
 

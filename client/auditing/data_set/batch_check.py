@@ -203,7 +203,7 @@ class _BatchCheck:
         proofs = ProofReader(trust=self._trust, headers=self._options.headers)
         return with_exactness(found, contents, self._not_bare, proofs)
 
-    def _present(self) -> Generator[_Job, None, None]:
+    def _present(self) -> Generator[_Job]:
         # Drawn from the files that are there, or an author could thin the sample out with withdrawn records.
         stems = (
             [member.stem for member in self._batch.images()]
@@ -252,7 +252,7 @@ class _BatchCheck:
         policy = self._options.policy
         return bool(policy.regenerate) or any(names_portraits(part.provenance) for part in self._batch.parts)
 
-    async def _asked(self, jobs: Iterator[_Job]) -> AsyncGenerator[_Job, None]:
+    async def _asked(self, jobs: Iterator[_Job]) -> AsyncGenerator[_Job]:
         """Take the jobs in a thread, since that reads the files, and add the node's answer to each."""
         if self._trust.client is None:
             async with aclosing(from_thread(jobs)) as taken:
@@ -396,8 +396,8 @@ class _BatchCheck:
 
 
 async def _map_in_turn(
-    check: Callable[[_Job], Awaitable[Audited | None]], jobs: AsyncGenerator[_Job, None]
-) -> AsyncGenerator[Audited | None, None]:
+    check: Callable[[_Job], Awaitable[Audited | None]], jobs: AsyncGenerator[_Job]
+) -> AsyncGenerator[Audited | None]:
     """Run the checks one after another, and yield their results.
 
     This replaces `map_ahead` for checks that never wait, and saves its two tasks for each check.

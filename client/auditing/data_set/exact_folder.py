@@ -143,7 +143,7 @@ def _why_other_proof_or_texts(
     # 4. The proof file.
     try:
         proven = proofs.read_one(data := folder.read(PROOF_FILE, MAX_BATCH_PROOF_BYTES))
-    except (ClientError, FileRejected):
+    except ClientError, FileRejected:
         return f"{PROOF_FILE} is not valid"
     if _identity(proven) != _identity(found.batch):
         return f"{PROOF_FILE} is the proof of another batch"

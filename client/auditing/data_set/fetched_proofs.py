@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
 from facechain.consensus.audit.judgement import TrustAnchors
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from facechain.client.auditing.trust.fetched_batches import FetchedBatches
     from facechain.media.dataset.reader import Contents
 
-KeyT = TypeVar("KeyT")
-
 
 def proofs_inside(contents: Contents) -> dict[tuple[bytes, bytes], BatchEvidence]:
     """Return the well-formed proofs among these files, by the ids of the batch and the network that they name."""
@@ -41,7 +39,7 @@ def proofs_inside(contents: Contents) -> dict[tuple[bytes, bytes], BatchEvidence
     return found
 
 
-def with_images_in(contents: Contents, proofs: Mapping[KeyT, BatchEvidence]) -> list[KeyT]:
+def with_images_in[KeyT](contents: Contents, proofs: Mapping[KeyT, BatchEvidence]) -> list[KeyT]:
     """Return the keys of those proofs whose batches have any image of these contents. This blocks."""
     waiting = {
         key: {digest for part in proof.parts for digest in part.records.pixel_hashes()}

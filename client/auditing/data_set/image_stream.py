@@ -8,7 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import aclosing, closing
 from dataclasses import dataclass, replace
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.auditing.image.bulk_audit import GROUP_MAX, Audited, OrdinaryHash, verify_each
 from facechain.client.auditing.image.image_reading import AuditedImage, read_image
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.media.dataset.reader import Entry
 
-ItemT = TypeVar("ItemT")
 
 GROUP_FILES: Final = 64
 GROUP_BYTES: Final = 2**24
@@ -33,7 +32,7 @@ GROUP_BYTES: Final = 2**24
 AHEAD_BYTES: Final = 2**26
 """Reading pauses while more than this many bytes are waiting for the worker processes."""
 
-_Group: TypeAlias = "list[tuple[Entry, bytes | UsageError | None]]"
+type _Group = list[tuple[Entry, bytes | UsageError | None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,16 +123,16 @@ def _complete(prefix: str, group: _Group, known: Mapping[int, AuditedImage]) -> 
                 yield DecodedEntry(entry=entry, image=replace(image, is_bare_png=is_bare(data)))
 
 
-async def from_thread(items: Iterator[ItemT]) -> AsyncGenerator[ItemT, None]:
+async def from_thread[ItemT](items: Iterator[ItemT]) -> AsyncGenerator[ItemT]:
     """Yield the items of an iterator whose steps block."""
     while group := await in_thread(lambda: list(islice(items, GROUP_MAX))):
         for item in group:
             yield item
 
 
-async def with_audits(
+async def with_audits[ItemT](
     trust: NodeAndNetwork, items: Iterator[ItemT], as_input: Callable[[ItemT], AuditInput]
-) -> AsyncGenerator[tuple[ItemT, Audited | OrdinaryHash], None]:
+) -> AsyncGenerator[tuple[ItemT, Audited | OrdinaryHash]]:
     """Yield each item with the node's verified answer about it. The items are taken in a thread."""
     waiting: deque[ItemT] = deque()
 

@@ -177,7 +177,7 @@ class LooseCheck:
                 else:
                     yield taken
 
-    async def _audits(self) -> AsyncGenerator[tuple[Entry, Audited], None]:
+    async def _audits(self) -> AsyncGenerator[tuple[Entry, Audited]]:
         prefix = self._contents.subject_prefix
         items = decode_entries(self._entries(), prefix)
         if self._trust.client is None:

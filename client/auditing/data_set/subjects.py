@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import (
     ClientError,
@@ -78,8 +78,8 @@ class FoundBatch:
     """False if the user gave a link, or only the start of the id."""
 
 
-Subject: TypeAlias = ImageSubject | DataSetSubject | BatchSubject
-SetSubject: TypeAlias = DataSetSubject | FoundBatch
+type Subject = ImageSubject | DataSetSubject | BatchSubject
+type SetSubject = DataSetSubject | FoundBatch
 
 
 def listed_subject(line: str) -> ImageSubject | DataSetSubject:

@@ -13,7 +13,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, ExitCode
@@ -44,11 +44,11 @@ GROUP_SECONDS: Final = 0.5
 GROUP_PIXELS_MAX: Final = 1 << 26
 """Memory budget, in bytes, of a group of images that are audited together. Files and decoded pixels both count."""
 
-LoadedInput: TypeAlias = AuditedImage | bytes | ClientError
+type LoadedInput = AuditedImage | bytes | ClientError
 """One input of a bulk audit after it was read: a decoded image, a hash, or the error from reading it."""
 
 
-PrefetchedInput: TypeAlias = "tuple[str, LoadedInput, PrefetchedEvidence | None]"
+type PrefetchedInput = tuple[str, LoadedInput, PrefetchedEvidence | None]
 """One image or hash of a bulk audit: its display name, what was read, and any proofs fetched in advance."""
 
 
@@ -196,7 +196,7 @@ def audited(found: Audited | OrdinaryHash) -> Audited:
 
 async def audit_each(
     client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
-) -> AsyncGenerator[Audited, None]:
+) -> AsyncGenerator[Audited]:
     """Audit each image or hash in `asked`, and yield the results in order.
 
     A failure of the node raises ClientError instead, since it would affect all the remaining audits.
@@ -208,7 +208,7 @@ async def audit_each(
 
 async def verify_each(
     client: NodeApi, asked: Iterator[AuditInput], *, trusted: bytes | None, trust_store: TrustStore | None
-) -> AsyncGenerator[Audited | OrdinaryHash, None]:
+) -> AsyncGenerator[Audited | OrdinaryHash]:
     """Do the same as `audit_each`, but build no result for an ordinary hash."""
     groups = _Groups(client, asked)
     verifier = PrefetchedVerifier(trusted, trust_store)

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 
 from facechain.client.base.errors import UsageError
 from facechain.client.base.hash_parsing import HASH_DIGITS, read_digest
@@ -19,7 +18,7 @@ from facechain.media.files.image_finder import FoundImage, LeftOut, each_image, 
 
 from .image_reading import AuditedImage, read_image, read_image_file
 
-AuditSource: TypeAlias = Path | bytes | str
+type AuditSource = Path | bytes | str
 """An input of an audit: the path of a file, folder or zip archive, an image's bytes, or a hash in hex."""
 
 

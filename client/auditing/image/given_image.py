@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, BinaryIO, Final, cast
 
 from facechain.client.base.errors import UsageError
 from facechain.client.base.file_errors import reading_input
@@ -19,7 +19,7 @@ from .image_reading import read_image_file
 if TYPE_CHECKING:
     from PIL.Image import Image as PillowImage
 
-ImageInput: TypeAlias = "Path | bytes | BinaryIO | PillowImage"
+type ImageInput = Path | bytes | BinaryIO | PillowImage
 """One image: its path, the bytes of its file, that file opened for binary reading, or a Pillow image."""
 
 _PNG_MODES: Final = frozenset({"1", "L", "LA", "P", "RGB", "RGBA", "I;16", "I;16B"})

@@ -27,7 +27,7 @@ def registered_pixels(image: AuditedImage | None, pixel_hash: bytes) -> Pixels |
         return image.pixels if image.pixel_hash == pixel_hash else None
     try:
         again = open_image(Path(image.path)) if image is not None and Path(image.path).is_file() else None
-    except (OSError, UsageError):
+    except OSError, UsageError:
         return None
     return again.pixels if again is not None and again.pixel_hash == pixel_hash else None
 

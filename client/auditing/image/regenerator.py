@@ -22,7 +22,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.client.base.errors import (
     CheckFailedError,
@@ -63,8 +63,6 @@ if TYPE_CHECKING:
     from .bulk_audit import Audited
     from .image_reading import AuditedImage
 
-ItemT = TypeVar("ItemT")
-ResultT = TypeVar("ResultT")
 
 SAMPLE_IMAGES: Final = 32
 """The size of the random sample of a batch. It exposes a batch with a tenth of false images 96 times in 100."""
@@ -80,13 +78,13 @@ NO_SEED: Final = not_tried("only `portraits` with a registered seed can be prove
 It is not used if the user asked to regenerate the image.
 """
 
-Compare: TypeAlias = "Callable[[Record, AuditedImage | None], Reproduction]"
+type Compare = Callable[[Record, AuditedImage | None], Reproduction]
 """A blocking function that generates one image of a batch, and compares it with its record's pixel hash."""
 
-ReadFile: TypeAlias = "Callable[[], bytes] | None"
+type ReadFile = Callable[[], bytes] | None
 """Reads an audited file again, also from an archive or a table, since an audit keeps only its hashes."""
 
-OpenedPart: TypeAlias = "PortraitRecipe | Compare | Reproduction"
+type OpenedPart = PortraitRecipe | Compare | Reproduction
 """How to generate the images of a batch's part, or else their result, which says why they are not generated."""
 
 
@@ -128,7 +126,7 @@ class Regenerator:
         for future in self._computing:
             future.cancel()
 
-    def _compute(self, work: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
+    def _compute[ResultT](self, work: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
         """Queue a blocking function for the threads that all audits share."""
         future = asyncio.get_running_loop().run_in_executor(_threads(os.getpid()), work)
         self._computing.add(future)
@@ -370,8 +368,8 @@ async def regenerate_one(client: NodeApi, audit: Audit, policy: RegenerationPoli
 
 
 async def regenerate_each(
-    client: NodeApi, audits: AsyncGenerator[Audited, None], policy: RegenerationPolicy
-) -> AsyncGenerator[Audited, None]:
+    client: NodeApi, audits: AsyncGenerator[Audited], policy: RegenerationPolicy
+) -> AsyncGenerator[Audited]:
     """Generate the images of a bulk audit again, and yield its results in order."""
 
     async def check(item: Audited) -> Audited:
@@ -383,9 +381,9 @@ async def regenerate_each(
                 yield item
 
 
-async def map_ahead(
-    work: Callable[[ItemT], Awaitable[ResultT]], items: AsyncGenerator[ItemT, None]
-) -> AsyncGenerator[ResultT, None]:
+async def map_ahead[ItemT, ResultT](
+    work: Callable[[ItemT], Awaitable[ResultT]], items: AsyncGenerator[ItemT]
+) -> AsyncGenerator[ResultT]:
     """Work on several items at once, and yield each result, in order, as soon as it is ready."""
     limit = AHEAD_PER_CORE * usable_cores()
     running: deque[asyncio.Future[Any]] = deque()

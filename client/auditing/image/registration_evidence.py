@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, NotFoundError
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from facechain.consensus.block import SealedHeader
     from facechain.consensus.params import Genesis
 
-Claims: TypeAlias = "dict[bytes, Evidence]"
+type Claims = dict[bytes, Evidence]
 """The proofs of all registrations of one image, oldest first, as {bytes of the proof file: the decoded proof}."""
 
 CLAIMS_MAX: Final = 16
@@ -75,7 +75,7 @@ class OrdinaryProofs:
         return JudgedClaims(judgement=combine(claims), proofs=tuple(item.proof for item in self.siblings))
 
 
-PrefetchedEvidence: TypeAlias = "tuple[bytes, ...] | OrdinaryProofs | JudgedClaims"
+type PrefetchedEvidence = tuple[bytes, ...] | OrdinaryProofs | JudgedClaims
 """Work already done for an image in a bulk audit: its fetched proof files, or the result of verifying them."""
 
 

@@ -58,7 +58,7 @@ async def audit_many(
     trusted: bytes | None,
     trust_store: TrustStore | None,
     policy: RegenerationPolicy,
-) -> AsyncGenerator[Audited, None]:
+) -> AsyncGenerator[Audited]:
     """Audit many images and hashes, and yield the results in order."""
     cut_off, asked = await find_cut_off(client, trust_store), time.monotonic()
     audits = audit_each(client, inputs, trusted=trusted, trust_store=trust_store)

@@ -70,7 +70,7 @@ class FetchedBatches:
             node, is_from_link = base_url(str(content["node"])), content["network_from_link"] is not False
             is_known, folder = content["format"] == FORMAT, content.get("folder")
             mirrors = usable_mirrors(content.get("mirrors", ()))
-        except (OSError, ValueError, KeyError, TypeError, UsageError):
+        except OSError, ValueError, KeyError, TypeError, UsageError:
             return None
         source = BatchSource(
             batch=batch,

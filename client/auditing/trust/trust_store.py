@@ -184,7 +184,7 @@ class TrustStore:
     def _read_headers(self, genesis: Genesis) -> LightClient | None:
         try:
             version, cached = self._headers_file_version(), self._cached_headers
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         if cached is None or cached[0] != version:
             cached = self._cached_headers = version, self._load_headers(genesis)
@@ -197,7 +197,7 @@ class TrustStore:
 
         try:
             return LightClient.from_kept(genesis, SavedHeaders.decode(self._read(self._headers)))
-        except (FileNotFoundError, NotADirectoryError, ConsensusError):
+        except FileNotFoundError, NotADirectoryError, ConsensusError:
             return None  # a damaged file is rebuilt from the node's headers
 
     def _headers_file_version(self) -> tuple[int, int]:
@@ -213,7 +213,7 @@ class TrustStore:
 
         try:
             return SeenLink.decode(self._read(self._checkpoint_file))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except DecodeError as error:
             # Without the stored checkpoint a forged chain might pass, so the user must decide.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.submitting.outbox.archive import with_archived
@@ -16,10 +16,8 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Outbox
     from facechain.media.marks.generator_model import AnyStage
 
-StageT = TypeVar("StageT", bound="AnyStage")
 
-
-def with_public_names(
+def with_public_names[StageT: "AnyStage"](
     outbox: Outbox, network: bytes | None, stages: Sequence[StageT], *, is_model_chosen: bool
 ) -> tuple[StageT, ...]:
     """Return `stages` with neutral names in place of those from local paths.

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Self, TypeAlias
+from typing import Self
 
 from facechain.client.base.errors import RefusedError, UsageError
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.media.disclosure import Disclosure, read_disclosures
 
-Spelling: TypeAlias = Callable[[Mapping[str, str | None]], str | None]
+type Spelling = Callable[[Mapping[str, str | None]], str | None]
 """Says how to try again with these options of `facechain submit`. It returns None if its interface lacks one."""
 
 

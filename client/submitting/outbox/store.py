@@ -489,7 +489,7 @@ class Outbox:
         """
         try:
             return bytes.fromhex(self._stage_path(network, author, payload).read_text("ascii"))
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
 
     def keep_stage(self, network: bytes, author: bytes, payload: bytes, statement: bytes) -> None:

@@ -67,7 +67,7 @@ async def check_no_link_at_stake(
         if (damage := await in_thread(batch.damage)) is None:
             try:
                 offered += await resendable(batch, following)
-            except (CheckFailedError, FileNotFoundError):
+            except CheckFailedError, FileNotFoundError:
                 if batch.path.exists():  # or else another process has moved it
                     raise
         elif batch in candidates and _may_have_live_link(batch):

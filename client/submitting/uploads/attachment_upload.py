@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final, TypeAlias
+from typing import IO, TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
@@ -46,7 +46,7 @@ CHECKED_BYTES: Final = 2**28
 A larger file gets a request of its own.
 """
 
-Opener: TypeAlias = Callable[[str], AbstractContextManager[IO[bytes]]]
+type Opener = Callable[[str], AbstractContextManager[IO[bytes]]]
 
 
 class PublishedFiles:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
@@ -50,7 +50,7 @@ REFUSED_NAMED_MAX: Final = 3
 
 
 Progress = Callable[[str, int, int], None]
-_File: TypeAlias = tuple[bytes, str, bytes]
+type _File = tuple[bytes, str, bytes]
 """An image file as its file hash, its name and its bytes."""
 
 

@@ -10,7 +10,7 @@ import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import accumulate, takewhile
-from typing import IO, TYPE_CHECKING, Final, TypeVar
+from typing import IO, TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
@@ -27,13 +27,12 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.statement import Statement
 
-FileT = TypeVar("FileT")
 
 RESTARTS_MAX: Final = 2
 """How often a file's upload may restart because the node lost earlier pieces or found them damaged."""
 
 
-async def send_in_requests(
+async def send_in_requests[FileT](
     client: NodeApi,
     files: Sequence[FileT],
     *,
@@ -157,7 +156,7 @@ async def statement_in_pieces(client: NodeApi, statement: Statement) -> bool:
         return False
     try:
         offset = await received()
-    except (NodeRefused, NotANode):
+    except NodeRefused, NotANode:
         return False
     await send_in_pieces(client, io.BytesIO(data), len(data), offset=offset, put=put, received=received)
     return True

@@ -14,7 +14,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from facechain.media.anonymization.anonymize_review_and_mark import (
     Anonymizer,
@@ -49,9 +49,9 @@ FEW_PIXELS: Final = 2_000_000
 Starting them would take longer than the work.
 """
 
-MakeJob: TypeAlias = Callable[[FoundImage], PhotographJob]
-Drawn: TypeAlias = tuple[PhotographJob, FinishedPhotograph | None]
-Outcomes: TypeAlias = Iterator[tuple[int, Callable[[], Drawn]]]
+type MakeJob = Callable[[FoundImage], PhotographJob]
+type Drawn = tuple[PhotographJob, FinishedPhotograph | None]
+type Outcomes = Iterator[tuple[int, Callable[[], Drawn]]]
 """For each image, its index and a function that returns its job and unsigned result, or raises its error."""
 
 

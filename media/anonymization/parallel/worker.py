@@ -63,8 +63,9 @@ class PhotographWorker:
 
 def read_answer(answer: bytes) -> FinishedPhotograph | None:
     """Return the result that a worker process sent, or raise the error that it sent."""
-    content: FinishedPhotograph | tuple[type[Exception], tuple[object], dict[str, object]] | None
-    content = pickle.loads(answer)  # noqa: S301
+    content: FinishedPhotograph | tuple[type[Exception], tuple[object], dict[str, object]] | None = (
+        pickle.loads(answer)  # noqa: S301
+    )
     if not isinstance(content, tuple):
         return content
     kind, arguments, attributes = content

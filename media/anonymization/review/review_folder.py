@@ -141,7 +141,7 @@ def _read_states(file: Path) -> tuple[ResultState, ...]:
         content = parse_json(file.read_bytes())
         versions = content["versions"] if content["format"] == STATE_FORMAT else ()
         return tuple(map(ResultState.from_json, versions))
-    except (ExplainedError, FileNotFoundError, KeyError, TypeError, ValueError):
+    except ExplainedError, FileNotFoundError, KeyError, TypeError, ValueError:
         return ()
 
 

@@ -228,7 +228,7 @@ def open_stand_ins(
             try:
                 data = image.read()
                 portrait = _read_portrait(read_bare(data).rgb, detector)
-            except (ExplainedError, ImageRejected):
+            except ExplainedError, ImageRejected:
                 portrait = "unreadable"
             if isinstance(portrait, str):
                 skipped[portrait] += 1

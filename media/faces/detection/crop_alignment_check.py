@@ -53,8 +53,8 @@ def fits_framing(crop: Array) -> bool:
         rows, columns = (np.indices(matches.shape) - _BORDER + _HALF) * size - _HALF
         is_standard = (np.abs(columns - _LEFT + 0.5) <= SHIFT_MAX[0]) & (np.abs(rows - _TOP) <= SHIFT_MAX[1])
         is_standard &= abs(size - 1) < SIZE_ERROR_MAX
-        standard = matches.max(where=is_standard, initial=standard)
-        elsewhere = matches.max(where=~is_standard, initial=elsewhere)
+        standard = float(matches.max(where=is_standard, initial=standard))
+        elsewhere = float(matches.max(where=~is_standard, initial=elsewhere))
     return bool(standard >= max(MATCH_MIN, elsewhere - RIVAL_MARGIN))
 
 

@@ -64,7 +64,7 @@ def read_signer_chain(manifest: bytes) -> tuple[x509.Certificate, ...]:
         found: Any = next((headers[key] for key in _X5CHAIN if key in headers), [])
         encoded = [found] if isinstance(found, bytes) else list(found)[:CERTIFICATES_MAX]
         return tuple(map(x509.load_der_x509_certificate, encoded))
-    except (DecodeError, TypeError, ValueError, x509.InvalidVersion):
+    except DecodeError, TypeError, ValueError, x509.InvalidVersion:
         return ()
 
 
@@ -91,6 +91,6 @@ def _manifest_of(ingredient: dict[str, Any]) -> str | None:
 def _subject(chain: tuple[x509.Certificate, ...], name: x509.ObjectIdentifier) -> str | None:
     try:
         found = chain[0].subject.get_attributes_for_oid(name) if chain else []
-    except (ValueError, TypeError, KeyError):  # the subject is parsed lazily, so it can fail here
+    except ValueError, TypeError, KeyError:  # the subject is parsed lazily, so it can fail here
         return None
     return shorten_name(found[0].value) if found else None

@@ -10,10 +10,7 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
-from typing import Final, Generic, TypeVar
-
-Q = TypeVar("Q")
-A = TypeVar("A")
+from typing import Final
 
 QUICK_SECONDS: Final = 2e-3
 """Average seconds per database read below which reads count as fast enough to run on the event loop.
@@ -25,7 +22,7 @@ QUICK_BEFORE: Final = 100
 """Number of consecutive fast reads after which reads run on the event loop instead of in a thread."""
 
 
-class GroupedReads(Generic[Q, A]):
+class GroupedReads[Q, A]:
     """Collects small database reads from concurrent requests and runs them together, to save thread switches.
 
     Reads that arrive while one group is running form the next group.

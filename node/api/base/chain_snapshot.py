@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.block import SealedHeader
@@ -44,8 +44,6 @@ from .limits import (
     READER_THREADS,
     TRANSFER_THREADS,
 )
-
-T = TypeVar("T")
 
 _READER_THREADS: Final = {
     Lane.VISITORS: READER_THREADS,
@@ -248,7 +246,7 @@ class SnapshotReader:
         self._tip = chain.tree.tip
         self._tip_header: SealedHeader | None = None
 
-    async def view(self, compute: Callable[[ChainSnapshot], T]) -> T:
+    async def view[T](self, compute: Callable[[ChainSnapshot], T]) -> T:
         """Call `compute` with a snapshot of the current chain in a reader thread, and return its result.
 
         `compute` must not decode data from the client, because any `DecodeError` is reported as damage to the
@@ -269,7 +267,7 @@ class SnapshotReader:
                     raise try_again(error.code, str(error)) from error
             await asyncio.sleep(INDEX_RETRY_SECONDS)
 
-    async def quick_view(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
+    async def quick_view[T](self, compute: Callable[[ChainSnapshot], T]) -> T | None:
         """Run the query `compute` on a snapshot of the chain, expecting it to read only a few database rows.
 
         This is cheap, because concurrent queries share one snapshot and may skip the thread pool.
@@ -285,7 +283,7 @@ class SnapshotReader:
         except DecodeError as error:
             raise RowDamaged("stored data", error.diagnostics()) from error
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Run a blocking function, such as one that reads files, in the API's thread pool, and return its result."""
         self.running += 1
         try:
@@ -293,14 +291,14 @@ class SnapshotReader:
         finally:
             self.running -= 1
 
-    async def transfer(self, work: Callable[[], T]) -> T:
+    async def transfer[T](self, work: Callable[[], T]) -> T:
         """Run `work`, which stores or fetches image files, and return its result.
 
         It runs in a separate thread pool, so that a slow S3 bucket does not delay chain reads.
         """
         return await asyncio.get_running_loop().run_in_executor(self._transfers[LANE.get()], work)
 
-    def _compute(self, compute: Callable[[ChainSnapshot], T]) -> T:
+    def _compute[T](self, compute: Callable[[ChainSnapshot], T]) -> T:
         with self._snapshot(is_quick=False) as snapshot:
             return compute(snapshot)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, cast
 
 from aiohttp import EMPTY_PAYLOAD, StreamReader, web
 from aiohttp.http import HttpProcessingError, HttpRequestParser, RawRequestMessage
@@ -16,7 +16,7 @@ from aiohttp.http import HttpProcessingError, HttpRequestParser, RawRequestMessa
 from facechain.node.base.connection_garbage import CONNECTION_GARBAGE
 from facechain.node.wire.limits import MAX_API_HEAD_BYTES
 
-_Parsed: TypeAlias = tuple[Sequence[tuple[RawRequestMessage, StreamReader]], bool, bytes]
+type _Parsed = tuple[Sequence[tuple[RawRequestMessage, StreamReader]], bool, bytes]
 """The requests whose heads are complete, whether the protocol was upgraded, and the bytes after the upgrade."""
 
 _EMPTY_LINE: Final = b"\r\n\r\n"

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import Lock
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from facechain.consensus.audit.declared_image_kind import (
     COMPOSITE_DETAIL,
@@ -43,8 +43,6 @@ from facechain.consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL, E
 from facechain.node.index.catalogue import DataSetEntry
 from facechain.node.index.chain_index import ChainReader, Place, batch_references
 from facechain.node.proofs.revocation_status import Withdrawals
-
-PayloadT = TypeVar("PayloadT", bound=AnyPayload)
 
 HIDDEN_NAME: Final = "(hidden)"
 """Stands in for the name of a stage whose text is hidden."""
@@ -125,7 +123,7 @@ class HiddenText:
         details = tuple(detail for detail in stage.details if detail in _FIXED_DETAILS)
         return replace(stage, name=HIDDEN_NAME, details=details)
 
-    def payload(self, statement: bytes, payload: PayloadT) -> PayloadT:
+    def payload[PayloadT: AnyPayload](self, statement: bytes, payload: PayloadT) -> PayloadT:
         """Return the payload of any statement as it is shown."""
         return cast("PayloadT", self._payload(statement, payload))
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Schema: TypeAlias = dict[str, Any]
+type Schema = dict[str, Any]
 
 HEX: Final[Schema] = {"type": "string", "pattern": "^[0-9a-f]{64}$"}
 TEXT: Final[Schema] = {"type": "string"}

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .error_responses import try_again
 
-T = TypeVar("T")
 
-
-class SharedTasks(Generic[T]):
+class SharedTasks[T]:
     """Runs at most one task for each key, and keeps no results. Use it on the event loop."""
 
     def __init__(self, what: str, limit: int) -> None:

@@ -72,7 +72,7 @@ class ResultSigner:
             signer._files = private_certificate_files(chain, secret)
             try:
                 signer._certified = _certified_key(*signer._files.read())
-            except (CertificateExpiredError, CertificateNotYetValidError):
+            except CertificateExpiredError, CertificateNotYetValidError:
                 _log.warning(_NOT_VALID)
         return signer
 

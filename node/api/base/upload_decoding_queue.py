@@ -11,14 +11,11 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TypeVar
 
 from facechain.media.pixels.frames import is_large
 
 from .error_responses import ApiProblem, try_again
 from .limits import UPLOAD_BYTES_HELD_MAX, UPLOAD_WAIT_SECONDS, UPLOADS_AT_ONCE
-
-T = TypeVar("T")
 
 
 class UploadDecoder:
@@ -47,14 +44,14 @@ class UploadDecoder:
         async with self.alone_if_large(data), self._taking(self._turns):
             yield
 
-    async def work(self, compute: Callable[[], T]) -> T:
+    async def work[T](self, compute: Callable[[], T]) -> T:
         """Run `compute` in one of the threads that decode uploaded images, and return its result.
 
         Call this only inside `async with self.turn(...)`, which limits how many images are in memory.
         """
         return await asyncio.get_running_loop().run_in_executor(self._executor, compute)
 
-    async def run(self, data: bytes, compute: Callable[[bytes], T]) -> T:
+    async def run[T](self, data: bytes, compute: Callable[[bytes], T]) -> T:
         """Wait until the uploaded file `data` may be decoded, then return `compute(data)`, run in a thread.
 
         The result should not refer to the decoded pixels, because their memory is meant to be free once this

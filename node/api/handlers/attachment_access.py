@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from aiohttp import web
 
@@ -27,8 +27,6 @@ from facechain.node.image_store.due.label_status import parts_of
 from .bulk_uploads import held_objects
 from .server_config_and_context import ApiContext, context_of
 from .upload_policy import UploadPolicy, waiting_batches
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,7 +143,7 @@ class AttachmentAccess:
             lambda snapshot: file_rule(snapshot, self.objects).sources(self.batch, digests, refused)
         )
 
-    async def store(self, write: Callable[[], T], size_bytes: int) -> T:
+    async def store[T](self, write: Callable[[], T], size_bytes: int) -> T:
         """Run a function that writes to the disk."""
         try:
             return await self.context.reader.transfer(write)

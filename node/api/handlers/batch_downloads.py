@@ -183,7 +183,7 @@ async def _send(
                 await write(data[:-HELD_BACK_BYTES])
             await write(data[-HELD_BACK_BYTES:])
         is_whole = True
-    except (ConnectionError, TimeoutError):
+    except ConnectionError, TimeoutError:
         _log.debug("the client stopped reading %s", request.path)
     except (ApiProblem, StorageUnavailable, OSError) as error:
         _log.warning("the download of %s was cut short: %s", request.path, error)

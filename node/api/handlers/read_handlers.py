@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp import web
 
@@ -77,7 +77,6 @@ from .server_config_and_context import ApiContext, context_of, json_view
 
 OCTETS: Final = "application/octet-stream"
 _DIGITS: Final = re.compile(r"[0-9]{1,19}")
-T = TypeVar("T")
 
 
 def _octets(data: bytes) -> web.Response:
@@ -279,7 +278,7 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
     return web.json_response(ids_view(ids, BATCHES_BY_ROOT_MAX))
 
 
-async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:
+async def _query_image[T](context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:
     """Run the image lookup `compute` on a snapshot of the chain, and return its result.
 
     The first attempt is a cheap one that allows only a few database reads, and its second argument is None.

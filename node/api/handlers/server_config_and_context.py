@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp import StreamReader, web
 
@@ -53,8 +53,6 @@ from facechain.node.proofs.role_and_header_proofs import HeaderProver
 from facechain.node.settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_ONCE
 
 from .metrics import Metrics
-
-T = TypeVar("T")
 
 CONTENT_SECURITY_POLICY: Final = (
     "default-src 'none'; img-src 'self' data:; style-src 'self'; script-src 'self'; connect-src 'self'; "
@@ -251,7 +249,7 @@ class ApiContext:
             drop=pool.dropped(statement_id),
         )
 
-    async def statement_view(
+    async def statement_view[T](
         self, statement_id: bytes, compute: Callable[[ChainSnapshot, MempoolStatus], T]
     ) -> T:
         """Build an API response about one statement, which may be on the chain or in the mempool.

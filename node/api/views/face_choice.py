@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import accumulate
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.image_records import Record
@@ -47,7 +47,6 @@ CANDIDATES_KEPT: Final = 4_000_000
 FILTERS_WAITING_MAX: Final = 128
 """Most new filters that wait for their candidates. Requests with further ones get 503."""
 
-T = TypeVar("T")
 
 _UNKNOWN, _PRESENT, _REMOVED = range(3)
 
@@ -82,7 +81,7 @@ class ChosenFace:
     record: Record
 
 
-_Key: TypeAlias = tuple[tuple[bytes, ...], FaceFilter]
+type _Key = tuple[tuple[bytes, ...], FaceFilter]
 """The ids of a batch's parts, and a filter."""
 
 
@@ -194,7 +193,7 @@ class FaceChooser:
         self._keeping = Lock()
         self._filtering: SharedTasks[NDArray[np.uint32]] = SharedTasks("filtering faces", FILTERS_WAITING_MAX)
 
-    async def choose(
+    async def choose[T](
         self, batch: bytes, text: bytes, wanted: FaceFilter, then: Callable[[ChainSnapshot, ChosenFace], T]
     ) -> T:
         """Find the image that a text chooses, and return what `then` makes of it in the same snapshot.

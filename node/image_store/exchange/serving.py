@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
@@ -33,9 +33,7 @@ from facechain.node.wire.limits import (
 from facechain.node.wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from facechain.node.wire.reply_packing import cut_files
 
-T = TypeVar("T")
-
-_Listed: TypeAlias = tuple[tuple[bytes, ...], frozenset[bytes]]
+type _Listed = tuple[tuple[bytes, ...], frozenset[bytes]]
 """The hashes of the image files that one block registers, and the subset of them that is private."""
 _NONE: Final[_Listed] = ((), frozenset())
 
@@ -74,7 +72,7 @@ class ImageServer:
         held = await self._read(partial(self._held, message), b"")
         return HeldFiles(block_hash=message.block_hash, start=message.start, held=held)
 
-    async def _read(self, read: Callable[[], T], otherwise: T) -> T:
+    async def _read[T](self, read: Callable[[], T], otherwise: T) -> T:
         """Run a disk read in a thread, one at a time. If it fails, log the error and return `otherwise`."""
         try:
             async with self._reading:

@@ -21,7 +21,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.tip_change_types import ChainUpdate
@@ -36,8 +36,6 @@ from facechain.node.index.removals import DECISIONS, is_removal
 from facechain.node.mempool import Drop
 
 from .fetching import ImageFetcher
-
-T = TypeVar("T")
 
 POLL_SECONDS: Final = 1.0
 REPEAT_SECONDS: Final = 60.0
@@ -373,7 +371,7 @@ def _spend(costs: Iterator[int]) -> int:
     return spent
 
 
-async def _with_rests(steps: Iterator[T]) -> AsyncIterator[T]:
+async def _with_rests[T](steps: Iterator[T]) -> AsyncIterator[T]:
     """Take each step in a thread, and rest in proportion to its processor time."""
 
     def timed_step() -> tuple[T, float] | None:

@@ -18,7 +18,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile
@@ -31,8 +31,6 @@ from .attached_files import has_hash
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
 
-K = TypeVar("K")
-V = TypeVar("V")
 
 SHOWN_FILES: Final = 200
 SHOWN_RARE_FILES: Final = 50
@@ -206,7 +204,7 @@ class StoredList:
         return overview, attached
 
 
-def _cached(path: Path, cache: SizedCache[K, V | str], key: K, fill: Callable[[], V]) -> V:
+def _cached[K, V](path: Path, cache: SizedCache[K, V | str], key: K, fill: Callable[[], V]) -> V:
     """Return a cached value, or else call `fill`, which computes and caches it."""
     if (found := cache.get(key)) is None:
         with _READING if path.stat().st_size > _SHORT_LIST_BYTES else nullcontext():

@@ -240,7 +240,7 @@ def _fault_of(path: Path, *, sha256: str | None, size_bytes: int | None = None) 
         if size_bytes is not None and (size := path.stat().st_size) != size_bytes:
             return f"is {size:,} bytes long instead of {size_bytes:,}"
         return None if sha256 is None or _sha256(path) == sha256 else "has changed"
-    except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+    except FileNotFoundError, NotADirectoryError, IsADirectoryError:
         return "is missing"
     except OSError as error:
         if error.errno != errno.EIO:

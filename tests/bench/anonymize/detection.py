@@ -85,7 +85,7 @@ def measure(options, _painter):
             boxes, seconds = cached(options, name, paths, lambda find=find: timed(find, paths))
         else:
             boxes, seconds = timed(find, paths)
-        missed, false = zip(*map(errors, boxes, truth), strict=True)
+        missed, false = zip(*map(errors, boxes, truth, strict=True), strict=True)
         figures[name] = {
             "seconds_each": round(seconds, 2),
             "missed": by_size(missed),

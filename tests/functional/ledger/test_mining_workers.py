@@ -38,7 +38,7 @@ def state_of(process_id: int) -> str:
     """The scheduler's letter: R runs, S sleeps, Z is dead; X when there is no such process."""
     try:
         return Path(f"/proc/{process_id}/stat").read_text(encoding="ascii").rsplit(")", 1)[1].split()[0]
-    except (FileNotFoundError, ProcessLookupError):  # it may also end during the read
+    except FileNotFoundError, ProcessLookupError:  # it may also end during the read
         return "X"
 
 

@@ -7,7 +7,6 @@ import contextlib
 import dataclasses
 import gc
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from aiohttp import WSMsgType
@@ -47,10 +46,9 @@ from support.wire import QUICK, Failures, listening, local_node, raw_peer
 SECONDS = 60.0
 FLOOD_FRAMES = 50
 LEAF = b"\x01" * 32
-Item = TypeVar("Item")
 
 
-async def next_of(queue: asyncio.Queue[Item]) -> Item:
+async def next_of[Item](queue: asyncio.Queue[Item]) -> Item:
     async with asyncio.timeout(SECONDS):
         return await queue.get()
 

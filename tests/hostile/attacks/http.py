@@ -30,7 +30,7 @@ async def api_says(arena: Arena, head: bytes, body: bytes = b"", seconds: float 
                 await writer.drain()
         async with asyncio.timeout(seconds):
             line = await reader.readline()
-    except (TimeoutError, OSError):
+    except TimeoutError, OSError:
         return ""
     finally:
         writer.transport.abort()

@@ -59,7 +59,7 @@ async def kept_out(arena: Arena) -> str:
     try:
         async with asyncio.timeout(8):
             peer = await arena.join()
-    except (TimeoutError, Ended, OSError):
+    except TimeoutError, Ended, OSError:
         return "a newcomer was kept out"
     return "a newcomer was kept out" if peer.ended.done() else ""
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.node.image_store.due.contents import FileGroup, SetContents, SetFacts
@@ -20,8 +20,6 @@ from facechain.node.sync.set_download import SetDownload, SoughtFile
 from .set_writer import ForgedFileError, NoRoomError, SetWriter
 from .sources import SetSource
 from .unfinished import UnfinishedFiles
-
-T = TypeVar("T")
 
 SHARE_SECONDS: Final = 10.0
 """How long an attempt may run while other work is waiting.
@@ -131,7 +129,7 @@ class Attempt:
         self.stored += len(writer.stored)
         self.left += len(files) - len(writer.stored)
 
-    async def _search(self, step: Callable[[], T]) -> T:
+    async def _search[T](self, step: Callable[[], T]) -> T:
         def timed() -> T:
             began = time.thread_time()
             try:

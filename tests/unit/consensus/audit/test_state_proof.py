@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache
-from typing import TypeVar
 
 import pytest
 
@@ -18,8 +17,6 @@ from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.state import OPEN_END
 from support.chain import ADMIN, PRODUCER, STRANGER, ChainBuilder, keys, make_genesis, seed
 from support.statements import grant, revoke
-
-Proof = TypeVar("Proof", RoleProof, HeaderProof)
 
 SECOND, NEWCOMER = keys(2, start=70)
 GRANTED, REVOKED, TIP = 3, 6, 20
@@ -131,7 +128,7 @@ def test_any_flipped_bit_of_a_header_proof_is_noticed() -> None:
     assert all(other.anchor.seal != proof.anchor.seal for other in flipped(proof.encode(), HeaderProof))
 
 
-def flipped(data: bytes, kind: type[Proof]) -> Iterator[Proof]:
+def flipped[Proof: (RoleProof, HeaderProof)](data: bytes, kind: type[Proof]) -> Iterator[Proof]:
     """Yield what holds, about the same anchor, when one bit of one byte is another."""
     trusted = kind.decode(data).anchor.hash
     for position in range(len(data)):

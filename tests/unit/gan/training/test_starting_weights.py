@@ -101,10 +101,10 @@ def test_the_generator_waits_while_the_discriminator_leads(cpu: Device) -> None:
     trainer.run_step()
     trainer.run_step()
     assert before["step"] == 0
-    assert all(map(torch.equal, trainer.generator.parameters(), generator))
-    assert not all(map(torch.equal, trainer.discriminator.parameters(), discriminator))
+    assert all(map(torch.equal, trainer.generator.parameters(), generator, strict=True))
+    assert not all(map(torch.equal, trainer.discriminator.parameters(), discriminator, strict=True))
     trainer.run_step()
-    assert not all(map(torch.equal, trainer.generator.parameters(), generator))
+    assert not all(map(torch.equal, trainer.generator.parameters(), generator, strict=True))
 
 
 def test_named_weights_that_are_missing_or_others_are_refused(

@@ -162,7 +162,7 @@ def yunet_like_network():
             f"b{name}": np.float32(bias),
             f"s{name}": np.int64([1, -1, len(bias)]),
         }
-        weights += map(numpy_helper.from_array, constants.values(), constants)
+        weights += map(numpy_helper.from_array, constants.values(), constants, strict=True)
         nodes += [
             helper.make_node("Conv", ["input", f"w{name}", f"b{name}"], [f"c{name}"], strides=[stride] * 2),
             helper.make_node("Transpose", [f"c{name}"], [f"t{name}"], perm=[0, 2, 3, 1]),
@@ -211,7 +211,9 @@ def centerface_file(path):
     for name, bias in zip(OUTPUTS, biases, strict=True):
         kernel = np.zeros((len(bias), 3, 4, 4), np.float32)
         kernel[:, 0] = 0.6 / 16 / 255 if name == OUTPUTS[0] else 0
-        weights += map(numpy_helper.from_array, (kernel, np.float32(bias)), (f"w{name}", f"b{name}"))
+        weights += map(
+            numpy_helper.from_array, (kernel, np.float32(bias)), (f"w{name}", f"b{name}"), strict=True
+        )
         nodes.append(
             helper.make_node(
                 "Conv", ["image", f"w{name}", f"b{name}"], [name], kernel_shape=[4, 4], strides=[4, 4]

@@ -197,7 +197,7 @@ def test_garbage_only_raises_typed_errors(number: int, rest: bytes) -> None:
 def with_refusals(frame: bytes) -> None:
     try:
         message = decode(frame)
-    except (DecodeError, PeerFault):
+    except DecodeError, PeerFault:
         return
     assert encode(message) == frame
 
