@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import os
 import threading
 import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from functools import partial
 from typing import Any, Final
 
 _Ready = Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]
@@ -21,16 +23,21 @@ async def in_thread[**ArgumentsP, ResultT](
 ) -> ResultT:
     """Run a blocking function in a worker thread, and return its result.
 
-    If the calling task is cancelled, CancelledError is raised only after the function has finished.
+    If the calling task is cancelled, even several times, CancelledError is raised only after the function has finished.
     """
-    work = asyncio.ensure_future(asyncio.to_thread(function, *given, **named))
+    # Unlike a task, this future is not cancelled when the event loop shuts down.
+    call = partial(contextvars.copy_context().run, partial(function, *given, **named))
+    work = asyncio.get_running_loop().run_in_executor(None, call)
     try:
-        return await asyncio.shield(work)
-    except asyncio.CancelledError:
         await asyncio.wait([work])
+    except asyncio.CancelledError:
+        while not work.done():
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([work])
         if not work.cancelled():
             work.exception()  # avoids "exception was never retrieved"
         raise
+    return work.result()
 
 
 def run_offline[ResultT](work: Coroutine[Any, Any, ResultT]) -> ResultT:

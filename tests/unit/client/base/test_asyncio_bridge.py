@@ -28,6 +28,27 @@ async def test_a_cancelled_task_waits_for_its_work() -> None:
     assert done == [True]
 
 
+async def test_a_task_still_waits_for_its_work_when_the_loop_cancels_every_task() -> None:
+    begun, may_end = asyncio.Event(), threading.Event()
+    loop, earlier = asyncio.get_running_loop(), asyncio.all_tasks()
+
+    def work() -> None:
+        loop.call_soon_threadsafe(begun.set)
+        may_end.wait(30)
+
+    task = asyncio.create_task(in_thread(work))
+    await begun.wait()
+    for _ in range(10):  # Ctrl-C cancels the task, and closing the client then cancels all that are left
+        for each in asyncio.all_tasks() - earlier:
+            each.cancel()
+        await asyncio.sleep(0)
+    has_left_early = task.done()
+    may_end.set()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert not has_left_early
+
+
 def test_a_thread_that_was_closed_takes_nothing() -> None:
     async def work() -> int:
         return 7
