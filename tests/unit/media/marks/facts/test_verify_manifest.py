@@ -79,6 +79,7 @@ def test_a_bad_certificate_is_not_a_change(options, state):
         False,
     )
     assert read(with_other_pixels(data), signer).is_broken
+    assert read(data.replace(b"Example Studio", b"Another Studio"), signer).active.signature_valid is False
 
 
 def test_a_trusted_parent_lends_no_trust_to_a_later_edit():
