@@ -53,7 +53,7 @@ def read_view_key(path: Path | str, passphrase: str | None = None) -> X25519Priv
         raise NotFoundError(f"the view key {path} does not exist", advice="check the path") from error
 
 
-def _load_key[KeyT, Key](read: Callable[[Callable[[str], bytes]], KeyT], passphrase: str | None) -> KeyT:
+def _load_key[KeyT](read: Callable[[Callable[[str], bytes]], KeyT], passphrase: str | None) -> KeyT:
     """Load a key by calling `read`, and convert any error about the key file to a `ClientError`.
 
     `read` is given a function that supplies `passphrase` if the file turns out to be encrypted.

@@ -74,7 +74,7 @@ def _fields_with_addition(data: bytes, name: str, size: int) -> tuple[list[Value
     return as_array(value, name, size), []
 
 
-def _enum[EnumT: IntEnum, E: IntEnum](kind: type[EnumT], value: Value, name: str) -> EnumT:
+def _enum[EnumT: IntEnum](kind: type[EnumT], value: Value, name: str) -> EnumT:
     number = as_uint(value, name, U8)
     try:
         return kind(number)

@@ -150,7 +150,7 @@ CheckOutcome = tuple[Status, str]
 """The return value of one check of a proof: its status (such as passed or failed) and a description."""
 
 
-def walk_layers[ChecksT, Checks](
+def walk_layers[ChecksT](
     walk: ChecksT, checks: Sequence[tuple[str, Callable[[ChecksT], CheckOutcome]]]
 ) -> Verdict:
     """Run the checks of a proof in order, and return their outcomes.

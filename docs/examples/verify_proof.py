@@ -2,7 +2,7 @@
 
     python verify_proof.py PICTURE PROOF.fcproof NETWORK_ID
 
-It needs Python 3.11 and PyNaCl, follows docs/formats.md and docs/protocol.md, and believes nothing but the network id.
+It needs Python 3.14 and PyNaCl, follows docs/formats.md and docs/protocol.md, and believes nothing but the network id.
 PICTURE is the registered file itself. The answer is a result of docs/check.md or, for `failed`, also the layer.
 """
 

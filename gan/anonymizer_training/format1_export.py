@@ -125,9 +125,7 @@ def _export_networks(state: Mapping[str, object], crops: Crops, out: Path) -> No
     write_file(out / model_v1.BACKDROPS_FILE, _backdrops(probe))
 
 
-def _load[NetworkT: nn.Module, Network: nn.Module](
-    network: NetworkT, state: Mapping[str, object], name: str
-) -> NetworkT:
+def _load[NetworkT: nn.Module](network: NetworkT, state: Mapping[str, object], name: str) -> NetworkT:
     try:
         network.load_state_dict(state_tensors(state, name))
     except RuntimeError as error:

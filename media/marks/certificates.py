@@ -297,7 +297,7 @@ def is_signed_by(certificate: x509.Certificate, signature: bytes, data: bytes) -
     return True
 
 
-def _extensions[ExtensionT: x509.ExtensionType, Extension: x509.ExtensionType](
+def _extensions[ExtensionT: x509.ExtensionType](
     certificate: x509.Certificate, kind: type[ExtensionT]
 ) -> list[ExtensionT]:
     return [item.value for item in certificate.extensions if isinstance(item.value, kind)]

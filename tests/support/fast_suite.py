@@ -7,12 +7,15 @@ nobody has to keep a list of those. Only a functional test may start processes, 
 import os
 import sys
 from collections.abc import Generator
+from importlib.util import find_spec
 from multiprocessing.process import BaseProcess
 from typing import Any, NoReturn
 
 import pytest
 
 HEAVY_PACKAGES = frozenset({"torch", "playwright", "ray", "sklearn"})
+MISSING_PACKAGES = frozenset(() if find_spec("onnxruntime") else {"onnxruntime"})
+"""ONNX Runtime has no build for the newest Python."""
 QUICK_PROGRAMS = frozenset({"git", "ldconfig"})
 """The version of a checkout comes from git, and `ctypes` finds libraries with ldconfig."""
 
@@ -26,7 +29,7 @@ def _skip(reason: str) -> NoReturn:
 
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
-    if event == "import" and (package := arguments[0].partition(".")[0]) in HEAVY_PACKAGES:
+    if event == "import" and (package := arguments[0].partition(".")[0]) in HEAVY_PACKAGES | MISSING_PACKAGES:
         _skip(f"imports {package}")
     if _running and _running[0].startswith("tests/functional/"):
         return

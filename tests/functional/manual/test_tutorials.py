@@ -167,6 +167,7 @@ def test_anonymize(tmp_path: Path) -> None:
 
 
 def test_readme(tmp_path: Path) -> None:
+    pytest.importorskip("onnxruntime")
     steps = steps_of("README", ROOT)
     (join,) = (step for step in steps if step.keeps_running)
     join.shown = "… connected to 127.0.0.1:…"
