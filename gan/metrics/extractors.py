@@ -40,8 +40,8 @@ DINOV2 = "dinov2"
 INCEPTION_TORCHVISION = "inception-torchvision"
 NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18, DINOV2, INCEPTION_TORCHVISION)
 
-CANONICAL_INCEPTION = "6726825d"
-"""First digits of the SHA-256 of the standard Inception-v3 weights file, with which FID is defined.
+CANONICAL_INCEPTION = "6726825d0af5f729cebd5821db510b11b1cfad8faad88a03f1befd49fb9129b2"
+"""The SHA-256 of the standard Inception-v3 weights file, with which FID is defined.
 
 The file is torch-fidelity's conversion of the 2015 TensorFlow weights.
 """
@@ -138,9 +138,9 @@ class InceptionV3:
 
     def __init__(self, weights: Path, device: torch.device = CPU) -> None:
         self.weights_sha256 = _digest(weights)
-        self.canonical = self.weights_sha256.startswith(CANONICAL_INCEPTION)
+        self.canonical = self.weights_sha256 == CANONICAL_INCEPTION
         self.name = "inception" if self.canonical else f"inception_{self.weights_sha256[:8]}"
-        self._module, self._device = _load_inception(weights).to(device), device
+        self._module, self._device = _load_inception(weights, is_known=self.canonical).to(device), device
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Return the pooled features (N, 2048) and logits (N, 1008)."""
@@ -296,7 +296,7 @@ def _cached_inception() -> Path:
     return path
 
 
-def _load_inception(weights: Path) -> torch.nn.Module:
+def _load_inception(weights: Path, *, is_known: bool) -> torch.nn.Module:
     try:
         from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
     except ImportError as error:
@@ -304,8 +304,9 @@ def _load_inception(weights: Path) -> torch.nn.Module:
             f"torch-fidelity is not installed ({error})", advice=install_advice("evaluation")
         ) from error
     try:
-        # Loading it once this way rejects pickled code, which torch-fidelity would run.
-        torch.load(weights, map_location="cpu", weights_only=True)
+        # This rejects pickled code, which torch-fidelity would run. It would also reject the standard file's old format.
+        if not is_known:
+            torch.load(weights, map_location="cpu", weights_only=True)
         module: torch.nn.Module = FeatureExtractorInceptionV3(
             "inception", ["2048", "logits_unbiased"], feature_extractor_weights_path=str(weights)
         )

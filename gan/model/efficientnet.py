@@ -7,6 +7,7 @@ that `FOLDER_VARIABLE` names, or in torch's cache, takes their place. Every file
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import re
 from contextlib import suppress
@@ -81,8 +82,9 @@ def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module,
         ) from error
     if path.suffix != ".pth":
         weights = _renamed(LITE1.load(path))
-    elif hashlib.sha256(path.read_bytes()).hexdigest() == DIGESTS[number]:
-        weights = torch.load(path, map_location="cpu", weights_only=True)
+    elif hashlib.sha256(data := path.read_bytes()).hexdigest() == DIGESTS[number]:
+        # torch reads this old format only as an unrestricted pickle, so only the bytes that were hashed may be used.
+        weights = torch.load(io.BytesIO(data), map_location="cpu", weights_only=False)
     else:
         raise CheckpointError(
             f"{path} is not EfficientNet-Lite{number}: its SHA-256 is not {DIGESTS[number]}"

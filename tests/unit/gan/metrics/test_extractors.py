@@ -1,3 +1,4 @@
+import hashlib
 from pathlib import Path
 
 import dlib
@@ -61,6 +62,18 @@ def test_canonical_weights_are_taken_from_the_cache_and_never_downloaded(
     cached.write_bytes(b"no weights")
     with pytest.raises(ConfigError, match="not contain Inception weights"):
         open_network("inception")
+
+
+def test_only_the_standard_weights_may_have_the_format_that_torch_cannot_restrict(
+    drawn_weights, tmp_path, monkeypatch
+) -> None:
+    old = tmp_path / "old.pth"
+    torch.save(torch.load(drawn_weights), old, _use_new_zipfile_serialization=False)
+    with pytest.raises(ConfigError, match="not contain Inception weights"):
+        InceptionV3(old)
+    digest = hashlib.sha256(old.read_bytes()).hexdigest()
+    monkeypatch.setattr("facechain.gan.metrics.extractors.CANONICAL_INCEPTION", digest)
+    assert InceptionV3(old).name == "inception"
 
 
 def test_weights_that_would_run_code_are_refused(tmp_path: Path) -> None:
