@@ -296,7 +296,8 @@ def main() -> None:
     drop_unwritable_output(sys.stderr)
     if code != ExitCode.OK:
         drop_unwritable_output(sys.stdout)
-    gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
+    if "triton" not in sys.modules:  # it would report its frozen objects as leaks
+        gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
     sys.exit(code)
 
 

@@ -1,5 +1,6 @@
 """What holds for every test: no user's settings leak in, nothing is written to the user's folders."""
 
+import atexit
 import fcntl
 import gc
 import logging
@@ -97,6 +98,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
     Afterwards it runs as seldom as in the program.
     """
+    atexit.register(gc.unfreeze)  # Triton would report its frozen objects as leaks
     gc.disable()
     try:
         return (yield)
