@@ -37,7 +37,7 @@ from facechain.media.faces.crop_geometry_and_attributes import (
 )
 from facechain.media.files.image_finder import open_images
 from facechain.media.pixels.limits import ImageRejected
-from facechain.system.errors import ConfigError, ExplainedError
+from facechain.system.errors import ConfigError, ExplainedError, MissingPackageError
 
 from .fitting import fit_face
 from .outline import ANGLES, DARK_OFFSET, find_outline
@@ -228,6 +228,8 @@ def open_stand_ins(
             try:
                 data = image.read()
                 portrait = _read_portrait(read_bare(data).rgb, detector)
+            except MissingPackageError:
+                raise
             except ExplainedError, ImageRejected:
                 portrait = "unreadable"
             if isinstance(portrait, str):

@@ -14,7 +14,7 @@ from facechain.media.anonymization.stand_ins import portraits
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import VALUES
 from facechain.media.faces.detection import Face
-from facechain.system.errors import ConfigError
+from facechain.system.errors import ConfigError, MissingPackageError
 from support.photographs import file_of, opened
 from support.stand_ins import TYPICAL, Frontal, frontal_portraits, made_stand_ins, portrait, write_portraits
 
@@ -173,3 +173,13 @@ def test_a_photograph_that_is_one_of_the_stand_ins_is_refused(tmp_path):
     (failure,) = report.failed
     assert "also one of the stand-ins" in str(failure.error)
     assert not any((tmp_path / "out").iterdir())
+
+
+def test_a_missing_package_is_not_blamed_on_the_portraits(tmp_path, monkeypatch):
+    def fail(*_):
+        raise MissingPackageError("ONNX Runtime is not installed")
+
+    folder = write_portraits(tmp_path / "portraits")
+    monkeypatch.setattr(portraits, "_read_portrait", fail)
+    with pytest.raises(MissingPackageError):
+        open_stand_ins(folder, ALIGNED)
