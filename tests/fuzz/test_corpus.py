@@ -82,8 +82,8 @@ def known_inputs(name: str) -> list[bytes]:
 def test_mutations_hold(name: str, data: st.DataObject) -> None:
     target = TARGETS[name]
     pool = known_inputs(name)
-    chosen = data.draw(st.integers(0, len(pool) - 1), "input")
-    random = Random(data.draw(st.integers(0, 2**32), "seed"))
+    chosen = data.draw(st.integers(0, len(pool) - 1), label="input")
+    random = Random(data.draw(st.integers(0, 2**32), label="seed"))
     assert finding(target, mutate(target.form, pool[chosen], random)[: target.max_bytes]) is None
 
 

@@ -132,6 +132,7 @@ def test_windows_fetches_the_names_that_it_allows_and_lists_the_others(image_nod
 
 
 def test_windows_anonymises_and_ends_a_review_on_ctrl_c(data_dir, tmp_path) -> None:
+    pytest.importorskip("onnxruntime")
     write_folder(made_faces(people=2, per_person=1), tmp_path / "crops")
     command = ["anonymize", tmp_path / "crops", "--out", tmp_path / "crops" / "out", "--aligned"]
     commands = json.dumps([command, [*command, "--review"]], default=str)

@@ -77,6 +77,7 @@ def test_doctor_finds_that_uninstalling_one_opencv_removed_the_files_of_the_othe
 
 
 def test_doctor_says_how_to_keep_the_gpu_package_of_onnx_runtime(install, tmp_path, capsys) -> None:
+    pytest.importorskip("onnxruntime")
     install("onnxruntime", "1.32.0")
     install("onnxruntime-gpu", "1.31.0")
     (tmp_path / "config.toml").write_text('listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\n')
