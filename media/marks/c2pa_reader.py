@@ -97,9 +97,9 @@ class C2paStore:
 def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> Any:
     """Return the settings object with which the C2PA library reads and signs manifests.
 
-    The library trusts the certificate authorities in `roots` (PEM) for signers and for time stamps, and accepts
-    every extended key usage that C2PA allows a signer. It may contact the host of `time_stamp_url`, and no other.
-    It does not verify what it signs, because facechain has it sign only drafts.
+    The library trusts the certificate authorities in `roots` (PEM), and accepts every extended key usage that
+    C2PA allows a signer. It may contact the host of `time_stamp_url`, and no other. It does not verify what it
+    signs, because facechain has it sign only drafts.
     """
     import c2pa
 
@@ -116,9 +116,7 @@ def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> An
         "builder": {"thumbnail": {"enabled": False}},
     }
     if roots:
-        settings["trust"]["anchors"] = [
-            {"trust_anchors": roots.decode(), "trust_kind": kind} for kind in ("manifest", "tsa")
-        ]
+        settings["trust"]["trust_anchors"] = roots.decode()
     return c2pa.Context.from_dict(settings)
 
 

@@ -119,11 +119,9 @@ class _ManifestVerifier:
         certificate = next(
             (state for code, state in _CERTIFICATES.items() if code in codes), Certificate.VALID
         )
-        # For a rejected certificate, the library reports a wrong signature, but says nothing about a right one.
-        is_checked = "claimSignature.validated" in codes or certificate is not Certificate.VALID
-        is_valid = is_checked and failures.isdisjoint(_CHANGED)
         if chain and certificate is Certificate.VALID and not is_for_claims(chain[0]):
             certificate = Certificate.UNSUITABLE
+        is_valid = "claimSignature.validated" in codes and failures.isdisjoint(_CHANGED)
         stamp = next((state for code, state in _TIME_STAMPS.items() if code in codes), TimeStamp.NONE)
         if stamp is TimeStamp.TRUSTED and checked.active.get("claim_version") == 1:
             stamp = TimeStamp.UNCHECKED  # the library trusts any time stamp authority in a version 1 claim

@@ -113,7 +113,7 @@ def test_an_image_comes_back_marked_and_is_then_registered(node, connect, form):
     assert store.state == "trusted"
     assert next(store.says(REGISTRATION))["model"] == "sdxl"
     assert (
-        base64.b64decode(next(store.says("c2pa.soft-binding"))["blocks"][0]["value"].removeprefix("b64"))[:34]
+        base64.b64decode(next(store.says("c2pa.soft-binding"))["blocks"][0]["value"])[:34]
         == soft_binding(marked.data)[:34]
     )
     (claim,) = registrations(node, marked)

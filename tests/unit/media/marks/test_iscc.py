@@ -100,8 +100,7 @@ def test_a_manifest_has_what_the_conformance_programme_asks_of_a_generator():
     binding = manifest["assertion_store"]["c2pa.soft-binding"]
     assert binding["bindingMetadata"]["io.iscc.generator"]["name"] == "facechain"
     (block,) = binding["blocks"]
-    value = base64.b64decode(block["value"].removeprefix("b64"))  # the library prints bytes as b64'…'
-    _, data, instance = map(text_of, read_units(value))
+    _, data, instance = map(text_of, read_units(base64.b64decode(block["value"])))  # as the library prints it
     source = labelled_synthetic(picture())
     assert data == iscc_lib.gen_data_code_v0(source, 256)["iscc"]
     assert instance == iscc_lib.gen_instance_code_v0(source, 256)["iscc"]
