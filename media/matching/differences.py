@@ -4,6 +4,7 @@ docs/benchmarks.md reports the accuracy, measured on images that were not used t
 
 An edit that is faint, or only a few pixels wide at the compared size, goes unnoticed. Moiré from scaling without
 anti-aliasing can count as an edit, and so can the bands that a palette without dithering leaves in smooth areas.
+Highlights that were clipped by strong brightening occasionally do too.
 """
 
 from __future__ import annotations

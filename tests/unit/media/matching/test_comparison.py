@@ -6,7 +6,7 @@ from itertools import product
 
 import numpy as np
 import pytest
-from PIL import Image, ImageDraw, ImageEnhance, ImageFont, ImageOps
+from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from facechain.media.matching.best_match import choose_best_match
 from facechain.media.matching.comparison import Box, Comparison, ComparisonOutcome, compare, compare_file
@@ -49,7 +49,7 @@ COPIES = {
     "tilted": lambda image: image.rotate(6, Image.Resampling.BICUBIC),
     "framed": lambda image: ImageOps.expand(image, 40, "black"),
     "on a page": on_a_page,
-    "brighter": lambda image: ImageEnhance.Brightness(image).enhance(1.4),
+    "brighter": lambda image: image.point(lambda level: min(255, level * 7 // 5)),
     "grey": lambda image: image.convert("L"),
 }
 
