@@ -53,7 +53,8 @@ class CudaSearch(FirstWordSearch):
             span = min(AT_ONCE, count - start)
             given = torch.tensor([*words, high, low + start, limit], dtype=torch.uint32, device=self._device)
             found = torch.full((1,), NOTHING.value, dtype=torch.int32, device=self._device)
-            _find[(triton.cdiv(span, LANES.value),)](given, span, found)
+            # The kernel has no floating-point arithmetic, but Triton warns unless fusion is chosen.
+            _find[(triton.cdiv(span, LANES.value),)](given, span, found, enable_fp_fusion=False)
             number = int(found.item())
             if number != NOTHING.value:
                 return start + number

@@ -27,7 +27,7 @@ def test_it_compiles_for_a_card_to_unsigned_words_of_32_bits(
     monkeypatch.setenv("TRITON_CACHE_DIR", str(tmp_path))
     monkeypatch.setenv("TRITON_HOME", str(tmp_path))
     source = triton.compiler.ASTSource(_find, {"words": "*u32", "count": "i32", "found": "*i32"})
-    built = triton.compile(source, target=GPUTarget("cuda", 80, 32)).asm
+    built = triton.compile(source, target=GPUTarget("cuda", 80, 32), options={"enable_fp_fusion": False}).asm
     assert built["cubin"][1:4] == b"ELF"
     assert [wrong for wrong in ("xi64", "shrsi") if wrong in built["ttir"]] == []
 
