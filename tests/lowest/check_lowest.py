@@ -86,7 +86,7 @@ def mark_and_detect(root: Path, data: Path, where: tuple[str, str]) -> None:
         soft_picture(number).save(images / f"{number}.{suffix}")
     facechain("certificate", "new", "Lowest", data=data)
     facechain("mark", images, "--out", marked, "--watermark", "--author", "alice", *where, data=data)
-    facechain("submit", "--batch", marked, "--key", "alice", "--wait", 1, *where, data=data)
+    facechain("submit", "--batch", marked, "--key", "alice", "--wait", 1, "--yes", *where, data=data)
     for image in images.iterdir():
         answer = facechain("detect", marked / image.name, *where, data=data)
         expect("Lowest" in answer, f"detect names the signer of {image.name}")
