@@ -116,6 +116,7 @@ def _git(root: Path, *arguments: str) -> list[str]:
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
     try:
         done = subprocess.run([*git, *arguments], cwd=root, capture_output=True, text=True, check=True)
-    except OSError, subprocess.CalledProcessError:
+    # pip runs this file before it checks the version of Python, so an older one must be able to parse it.
+    except (OSError, subprocess.CalledProcessError):  # fmt: skip
         return []
     return done.stdout.splitlines()
