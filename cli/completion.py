@@ -21,10 +21,6 @@ _AMENDMENTS: Final = {
         # For a command that it does not know, fish completes files.
         "__fish_complete_path $metadata[2]": 'complete -C "__facechain_any_file "(commandline -ct)',
         "__fish_complete_directories $metadata[2]": "__fish_complete_directories (commandline -ct)",
-        # Click 8.4.0 and 8.4.1 answer with three lines for each completion, but their script expects one.
-        "for completion in $response;\n        set -l metadata (string split \n $completion);": (
-            "while set -q response[3];\n        set -l metadata $response[1..3];\n        set -e response[1..3];"
-        ),
         "echo $metadata[2]\t$metadata[3]": r"printf '%s\t%s\n' $metadata[2..3]",
     },
 }

@@ -179,11 +179,12 @@ def full_precision(device: torch.device) -> Iterator[None]:
         return
     cudnn: Any = torch.backends.cudnn
     matmul = torch.backends.cuda.matmul
-    settings: list[tuple[object, str, object]] = [(cudnn, "deterministic", True), (cudnn, "benchmark", False)]
-    if hasattr(cudnn, "conv"):  # from torch 2.9 on, which raises if its old and new flags are mixed
-        settings += [(cudnn.conv, "fp32_precision", "ieee"), (matmul, "fp32_precision", "ieee")]
-    else:
-        settings += [(cudnn, "allow_tf32", False), (matmul, "allow_tf32", False)]
+    settings: list[tuple[object, str, object]] = [
+        (cudnn, "deterministic", True),
+        (cudnn, "benchmark", False),
+        (cudnn.conv, "fp32_precision", "ieee"),
+        (matmul, "fp32_precision", "ieee"),
+    ]
     with _cuda_flags, ExitStack() as restore:
         for owner, name, value in settings:
             restore.callback(setattr, owner, name, getattr(owner, name))
@@ -216,5 +217,5 @@ def _emulates_bf16() -> bool:
 
 
 def _has(feature: str) -> bool:
-    ask = getattr(torch.cpu, f"_is_{feature}_supported", None)  # absent in torch 2.4
+    ask = getattr(torch.cpu, f"_is_{feature}_supported", None)  # not part of torch's public API
     return ask is not None and bool(ask())

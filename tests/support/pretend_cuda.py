@@ -213,7 +213,7 @@ class _Operators(TorchDispatchMode):
 
 def _allows_tf32():
     cudnn = torch.backends.cudnn
-    return cudnn.conv.fp32_precision == "tf32" if hasattr(cudnn, "conv") else cudnn.allow_tf32
+    return cudnn.conv.fp32_precision == "tf32"
 
 
 def _check_generator(kwargs):

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from facechain.media.marks.generator_model import AnyStage
 
 
-def with_public_names[StageT: "AnyStage"](
+def with_public_names[StageT: AnyStage](
     outbox: Outbox, network: bytes | None, stages: Sequence[StageT], *, is_model_chosen: bool
 ) -> tuple[StageT, ...]:
     """Return `stages` with neutral names in place of those from local paths.

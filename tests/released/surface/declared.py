@@ -56,6 +56,8 @@ def bindings(path: str) -> dict[str, Member]:
                     bound |= {item.asname or item.name: Member(origin, item.name) for item in statement.names}
             case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, value) if value:
                 bound[name] = Member(path, ast.unparse(value))
+            case ast.TypeAlias(ast.Name(name), _, value):
+                bound[name] = Member(path, ast.unparse(value))
     return bound
 
 
