@@ -20,7 +20,7 @@ def export(clone, out):
     if hashlib.sha256(checkpoint.read_bytes()).hexdigest() != CHECKPOINT_SHA256:
         sys.exit(f"{checkpoint} is not the checkpoint that was measured. Check out commit 26bd8d2.")
     network = runpy.run_path(str(clone / "core/model.py"))["MobileFacenet"]()
-    network.load_state_dict(torch.load(checkpoint, map_location="cpu", weights_only=True)["net_state_dict"])
+    network.load_state_dict(torch.load(checkpoint, map_location="cpu", weights_only=False)["net_state_dict"])
     # It was trained on RGB values in [-1, 1], which is what the benchmarks give it.
     torch.onnx.export(network.eval(), (torch.zeros(1, 3, 112, 96),), out, input_names=["face"], dynamo=False)
 

@@ -88,7 +88,7 @@ def mark_and_detect(root: Path, data: Path, where: tuple[str, str]) -> None:
     facechain("mark", images, "--out", marked, "--watermark", "--author", "alice", *where, data=data)
     facechain("submit", "--batch", marked, "--key", "alice", "--wait", 1, "--yes", *where, data=data)
     for image in images.iterdir():
-        answer = facechain("detect", marked / image.name, *where, data=data)
+        answer = facechain("detect", marked / image.name, "--json", *where, data=data)
         expect("Lowest" in answer, f"detect names the signer of {image.name}")
     with Image.open(marked / "0.png") as image:
         Image.fromarray(np.asarray(image)).save(root / "copy.jpg", quality=85)
