@@ -218,10 +218,10 @@ $(VENV)/bin/python:
 	"$$python" -c 'import sys; sys.exit(sys.version_info >= (3, 15))' || echo "make: ONNX Runtime, which the demo and the tests need, may have no build for this Python; if so, run: make clean demo PYTHON=/path/to/python$(PYTHON_VERSION)" >&2; \
 	echo "make: creating $(VENV) with $$("$$python" --version)" >&2; \
 	"$$python" -m venv $(VENV) >&2 || { rm -rf $(VENV); \
-	  echo "make: expected a Python with the venv module; on Debian and Ubuntu: apt-get install python3-venv" >&2; exit 1; }
+	  echo "make: expected a Python with the venv module; on Debian and Ubuntu: apt-get install python$(PYTHON_VERSION)-venv" >&2; exit 1; }
 
 # In the environment the constraints hold for what builds the package, too. Newer pips ask for the second name.
-# Intel Macs and macOS 13 have wheels only of older versions than those pinned, so on macOS pip takes the newest wheels.
+# Intel Macs have wheels only of older versions than those pinned, so on macOS pip takes the newest wheels.
 ifeq ($(SYSTEM),Darwin)
 PIP := PIP_PREFER_BINARY=1 $(BIN)/python -m pip
 else

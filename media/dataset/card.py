@@ -33,7 +33,7 @@ from facechain.media.dataset.cards.v2 import (
     Wording2,
     license_of,
 )
-from facechain.media.dataset.cards.v3 import INSTALL_STEPS, Wording3
+from facechain.media.dataset.cards.v3 import Wording3
 from facechain.media.portraits.options import ATTRIBUTES
 from facechain.system.files.atomic_write import write_file
 
@@ -59,7 +59,6 @@ __all__ = [
     "CELEBA_CREDIT",
     "FAIRFACE_CREDIT",
     "INSTALL_COMMAND",
-    "INSTALL_STEPS",
     "INSTALL_WARNING",
     "LOAD_LINES",
     "PERSON_ID_COLUMN",

@@ -58,7 +58,10 @@ print(len(data), data.names[0], pixels.shape, labels)"""
 """
 _INSTALL: Final = {
     "warning": card.INSTALL_WARNING,
-    "steps": card.INSTALL_STEPS,
+    "steps": (
+        "Ask the data set's author or the node's operator for facechain's wheel or source folder. Then install it in a "
+        "virtual environment with Python 3.14:"
+    ),
     "command": card.INSTALL_COMMAND,
 }
 
