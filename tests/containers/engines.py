@@ -136,7 +136,7 @@ class Buildah:
                 "debootstrap",
                 "--variant=minbase",
                 "--include=python3-venv,ca-certificates",
-                "forky",  # Debian 13 has only Python 3.13
+                "testing",  # Debian 13 has only Python 3.13
                 self._base,
             )
         base = run(*self._buildah, "from", "scratch").stdout.strip()
