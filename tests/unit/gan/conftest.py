@@ -9,17 +9,15 @@ from pathlib import Path
 
 import pytest
 import torch
-from huggingface_hub import hf_hub_download
 from opacus.accountants.analysis import rdp
 
 from facechain.gan.device import Device, open_device
 from facechain.gan.errors import CheckpointError
-from facechain.gan.model import vision_transformer
+from facechain.gan.model import resnet_weights, vision_transformer
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator
 from facechain.gan.model.efficientnet_features import PooledFeatures
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.presets import TINY
-from facechain.gan.model.resnet_weights import FILE, REPOSITORY, REVISION
 from facechain.gan.plots import loss_curves
 from facechain.gan.training import fine_tune_on_feature_sums, moment_matching, train_generator
 from facechain.gan.training.train_generator import TrainingRun
@@ -83,9 +81,9 @@ def run_folder(cpu: Device, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def resnet_file() -> Path:
     """The published weights, downloaded once for a machine."""
     try:
-        return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
-    except OSError as error:
-        pytest.skip(f"ResNet-18 cannot be downloaded: {error}")
+        return resnet_weights.WEIGHTS.download()
+    except CheckpointError as error:
+        pytest.skip(str(error))
 
 
 @pytest.fixture(scope="session")

@@ -3,7 +3,6 @@ from pathlib import Path
 import numpy as np
 import pytest
 import torch
-from huggingface_hub import hf_hub_download
 from PIL import Image
 
 from facechain.gan.errors import CheckpointError
@@ -15,10 +14,9 @@ from support.faces import made_faces
 @pytest.fixture(scope="module")
 def folder() -> Path:
     try:
-        paths = [hf_hub_download(dinov2.REPOSITORY, name, revision=dinov2.REVISION) for name in dinov2.SHA256]
-    except OSError as error:
-        pytest.skip(f"DINOv2-small cannot be downloaded: {error}")
-    return Path(paths[0]).parent
+        return dinov2._download()
+    except CheckpointError as error:
+        pytest.skip(str(error))
 
 
 def test_the_features_are_the_class_token_of_the_published_network(folder: Path) -> None:
