@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-from .exit_codes import ExitCode, ReportedError, format_error
+from .exit_codes import GOT_CHARACTERS_MAX, ExitCode, ReportedError, format_error, truncate
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,7 +107,7 @@ class ConsensusError(ReportedError):
 
 
 def _compare(what: str, expected: object, got: object) -> str:
-    return f"{what}: expected {expected}, got {got}"
+    return f"{what}: expected {expected}, got {truncate(str(got), GOT_CHARACTERS_MAX)}"
 
 
 class DecodeError(ConsensusError):
