@@ -4,6 +4,7 @@
 #   PYTHON=…     the interpreter to make .venv with (default: the version in .python-version, or else python3)
 #   PIP_ARGS=…   more arguments for pip, for example another index with a smaller build of torch
 #   ARGS=…       more arguments for pytest (make test, make test-fast) or the demo (make demo)
+#   MARKS=…      a pytest marker expression that narrows make test, such as s3 or 'not browser'
 #   WORKERS=…    processes of make test (default: two more than there are cores, at most 8)
 #   TIMES=1      make test also prints the processor time of each file, as it does in CI
 #   MODULES=…    what make mutate changes (default: the rules, the work, the trees and the fork choice)
@@ -35,6 +36,7 @@ PYTHON_VERSION := $(shell cat .python-version)
 PYTHON ?=
 PIP_ARGS ?=
 ARGS ?=
+MARKS ?=
 WORKERS ?= $(shell echo $$(($$(nproc) + 2)))
 TIMES ?= $(CI)
 IGNORED :=
@@ -66,7 +68,7 @@ demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on t
 	@$(BIN)/facechain demo $(ARGS)
 
 test: $(VENV)/.dev ## all tests, on all cores
-	@marks='not gpu'; \
+	@marks='not gpu$(if $(MARKS), and ($(MARKS)))'; \
 	if ! command -v chromium chromium-browser google-chrome >/dev/null; then \
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
 	  marks="$$marks and not browser"; \
