@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
 from facechain.consensus.base.display import counted
+from facechain.system.signals import uninterrupted
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -276,7 +277,8 @@ def _figure(rows: int, *, row_inches: float) -> tuple[Figure, list[Axes]]:
 def _render(figure: Figure) -> Image.Image:
     from matplotlib.backends.backend_agg import FigureCanvasAgg
 
-    pixels, size = FigureCanvasAgg(figure).print_to_buffer()  # type: ignore[no-untyped-call]
+    with uninterrupted():  # Matplotlib's native code would turn a KeyboardInterrupt into a ValueError
+        pixels, size = FigureCanvasAgg(figure).print_to_buffer()  # type: ignore[no-untyped-call]
     return Image.frombytes("RGB", size, pixels, "raw", "RGBX")
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Iterable
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from .platforms import UnsupportedSystemError
@@ -25,6 +27,29 @@ def posix_signal(name: str) -> signal.Signals:
     if not hasattr(signal, name):
         raise UnsupportedSystemError(f"the signal {name}")
     return signal.Signals[name]
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Defer SIGINT, SIGTERM and SIGHUP until the `with` block ends.
+
+    Use it for steps that must not stop halfway, such as starting a process and recording its PID. It installs
+    handlers instead of ignoring or blocking the signals, because children would inherit those across exec.
+    """
+    pending: list[int] = []
+    numbers = INTERRUPTS if threading.current_thread() is threading.main_thread() else ()
+    before = {
+        number: signal.signal(number, lambda received, _: pending.append(received))
+        for number in numbers
+        if signal.getsignal(number) is not None  # a handler that Python did not set could not be put back
+    }
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        for received in pending[:1]:
+            signal.raise_signal(received)
 
 
 def obey_sigterm_as_first_process() -> None:

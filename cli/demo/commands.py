@@ -13,7 +13,8 @@ import click
 
 from facechain.cli.common.options import examples, file_option
 from facechain.cli.errors import CheckFailedError
-from facechain.cli.testnet.process import interrupt_on_termination, uninterrupted
+from facechain.cli.testnet.process import interrupt_on_termination
+from facechain.system.signals import uninterrupted
 
 if TYPE_CHECKING:
     from .steps import Demonstration

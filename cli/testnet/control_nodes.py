@@ -21,14 +21,14 @@ from typing import Any, Final
 from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.system.processes import ProcessId, wait_for_end
-from facechain.system.signals import posix_signal
+from facechain.system.signals import posix_signal, uninterrupted
 
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
 from .face_producer import has_finished, producer_arguments
 from .fork_detection import Agreement
 from .node_status import NodeSnapshot
 from .placement_and_partitions import LOOPBACK, environment_of
-from .process import facechain_command, has_exited, send, spawn, uninterrupted
+from .process import facechain_command, has_exited, send, spawn
 from .state_file import FolderLock, NetworkRecord, NodeRecord
 from .users_files import move_out_users_files
 

@@ -17,8 +17,8 @@ from typing import Final
 from facechain.cli.common.output import say
 from facechain.cli.errors import CheckFailedError, CommandError
 from facechain.consensus.base.steps import Command, Step
+from facechain.system.signals import uninterrupted
 
-from .process import uninterrupted
 from .simulated_hosts import Host, Lan, lan_lock, numbers_in_use, require
 from .state_file import NetworkRecord
 

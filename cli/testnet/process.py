@@ -10,14 +10,13 @@ import os
 import signal
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from facechain.system.processes import ProcessId
-from facechain.system.signals import INTERRUPTS
+from facechain.system.signals import INTERRUPTS, uninterrupted
 
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 """The folder from which `facechain` was imported. It is put on the PYTHONPATH of child processes."""
@@ -76,27 +75,6 @@ def spawn(command: Sequence[str], *, output: Path) -> subprocess.Popen[bytes]:
             env=clean_environment(),
             start_new_session=True,
         )
-
-
-@contextmanager
-def uninterrupted() -> Iterator[None]:
-    """Defer SIGINT, SIGTERM and SIGHUP until the `with` block ends.
-
-    Use it for steps that must not stop halfway, such as starting a process and recording its PID. It installs
-    handlers instead of ignoring or blocking the signals, because children would inherit those across exec.
-    """
-    pending: list[int] = []
-    numbers = INTERRUPTS if threading.current_thread() is threading.main_thread() else ()
-    before = {
-        number: signal.signal(number, lambda received, _: pending.append(received)) for number in numbers
-    }
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
-        for received in pending[:1]:
-            signal.raise_signal(received)
 
 
 def has_exited(child: subprocess.Popen[bytes]) -> bool:

@@ -19,9 +19,9 @@ from facechain.cli.testnet.process import (
     run_if_killed,
     send,
     spawn,
-    uninterrupted,
 )
 from facechain.system.processes import wait_for_end
+from facechain.system.signals import uninterrupted
 from support.deadline import wait_until
 
 SECONDS = 60

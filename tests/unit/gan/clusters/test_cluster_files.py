@@ -2,6 +2,8 @@
 
 import csv
 import hashlib
+import signal
+import sys
 from dataclasses import replace
 
 import numpy as np
@@ -100,3 +102,22 @@ def test_withheld_points_are_left_off_the_map(tmp_path):
     plots.cluster_scatter(points, labels, tmp_path / "all.png")
     plots.cluster_scatter(points[:3], labels[:3], tmp_path / "released.png")
     assert (tmp_path / "all.png").read_bytes() == (tmp_path / "released.png").read_bytes()
+
+
+def test_ctrl_c_while_a_chart_is_drawn_stays_an_interrupt(tmp_path, monkeypatch):
+    from matplotlib.transforms import AffineBase
+
+    to_array = AffineBase.__array__
+
+    def interrupted(transform, *arguments, **options):
+        if sys._getframe(1).f_code.co_name == "draw_path":  # the native renderer is asking
+            signal.raise_signal(signal.SIGINT)
+        return to_array(transform, *arguments, **options)
+
+    monkeypatch.setattr(AffineBase, "__array__", interrupted)
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            plots.size_histogram(np.array([3, 4]), tmp_path / "sizes.png")
+    finally:
+        signal.signal(signal.SIGINT, before)
