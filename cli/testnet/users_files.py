@@ -64,7 +64,11 @@ def _keys_in_genesis(record: NetworkRecord) -> set[bytes]:
 
 
 def _users_files(layout: DataDir, founders: set[bytes], *, is_producers: bool) -> Iterator[Path]:
+    from facechain.node.keys.node_key import NODE_KEY_FILE
+
     yield from (path for path in layout.keys.glob("*") if _public_key(path) not in founders)
+    own = {layout.root / NODE_KEY_FILE, layout.tls_certificate}
+    yield from (path for path in layout.root.glob("*.pem") if path not in own)  # such as a viewer's key
     folders = [] if is_producers else [layout.seeds, layout.names, layout.root / "reviews"]
     if not _is_networks_certificate(layout.certificate / CHAIN_FILE):
         folders.append(layout.certificate)

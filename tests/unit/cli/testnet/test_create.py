@@ -122,8 +122,15 @@ def test_taking_down_moves_the_users_secrets_beside_the_network(tmp_path: Path) 
     for file in (wallet.seeds / "batch.json", wallet.certificate / "key.pem"):
         file.parent.mkdir()
         file.touch()
+    (wallet.root / "viewer.pem").touch()
     _, kept, is_gone = network.take_down()
     assert is_gone
     assert kept == tmp_path / "net-kept-2"
     files = {path.relative_to(kept).as_posix() for path in kept.rglob("*.*")}
-    assert files == {"keys/mine.pem", "node-1/keys/mine.pem", "seeds/batch.json", "certificate/key.pem"}
+    assert files == {
+        "keys/mine.pem",
+        "node-1/keys/mine.pem",
+        "seeds/batch.json",
+        "certificate/key.pem",
+        "viewer.pem",
+    }
