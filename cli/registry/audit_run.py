@@ -120,9 +120,10 @@ class AuditRun:
 
         from .audit_set import SetOptions, follow_set
 
+        advice = "if all these images are from one batch, add --subset to save that batch's proof"
         options = SetOptions(
             lists_every_image=isinstance(subject, FoundBatch) and subject.is_named_by_hash,
-            plain_folder_error=None if self.proof is None else UsageError(ONE_PROOF_ONLY),
+            plain_folder_error=None if self.proof is None else UsageError(ONE_PROOF_ONLY, advice=advice),
         )
         try:
             with follow_set(output, options) as listener:

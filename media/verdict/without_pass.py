@@ -24,6 +24,7 @@ def detection_without_pass(found: Detection) -> Detection:
     return replace(
         found,
         finding=Finding.CANNOT_TELL,
+        sure=None,
         headline=f"{found.headline} However, {MAY_BE_WITHDRAWN}.",
         lookup=replace(lookup, judgement=without_pass(lookup.judgement)),
     )

@@ -151,7 +151,7 @@ def test_other_files_are_left_alone(faces: Path, tmp_path: Path, capsys: Capture
         assert (code, path.read_text()) == (3, content)
         assert "line 1 is not a result of an earlier audit" in text
     assert ".csv or .jsonl file" in failure(capsys, "audit", str(faces), "--out", str(tmp_path / "a"))[1]
-    assert "only one image" in failure(capsys, "audit", str(faces), "--proof", str(tmp_path / "a"))[1]
+    assert "add --subset" in failure(capsys, "audit", str(faces), "--proof", str(tmp_path / "a"))[1]
 
 
 def test_programs_audit_many_as_an_iterator(faces: Path, capsys: Capture) -> None:

@@ -258,6 +258,7 @@ def test_node_that_lacks_blocks_gives_no_pass(lab, command, monkeypatch, trouble
         assert code == 8, line
         assert "CANNOT TELL" in text, line
         assert "VERIFIED" not in text, line
+        assert "Confidence" not in text, line
     assert node_finding(lab, OLD.data) == "cannot-tell"
     assert node_finding(lab, Path(published.files[0]).read_bytes()) == "withdrawn"
     assert command(lab, f"audit {published.files[0]}")[0] == 7
