@@ -22,7 +22,7 @@ from facechain.consensus.audit.batch_evidence import (
 from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.base.errors import ConsensusError
 from facechain.media.dataset.file_list import FileList
-from facechain.media.dataset.label_tables import TABLE_SUFFIXES, LabelTables
+from facechain.media.dataset.label_tables import LabelTables, is_text_table
 from facechain.media.dataset.layout import METADATA_FILE, PROOF_FILE
 from facechain.media.dataset.table import FILE_NAME, TABLE_BYTES_MAX, image_stem, read_metadata
 from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF
@@ -106,7 +106,7 @@ def _published_rows(folder: Path) -> dict[str, Mapping[str, object]]:
     images = [file.path for file in files if file.is_image and file.digest not in gone]
     tables = LabelTables(images, {file.path for file in listed}, folder)
     for file in files:
-        if file.path.lower().endswith(TABLE_SUFFIXES) and file.size_bytes <= TABLE_BYTES_MAX:
+        if is_text_table(file.path) and file.size_bytes <= TABLE_BYTES_MAX:
             tables.add_text(file.path, read_file(str(folder / file.path), TABLE_BYTES_MAX), is_typed=True)
     if tables.undecodable:
         raise next(iter(tables.undecodable.values()))

@@ -93,8 +93,10 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
         yield f"Not checked: {', and '.join(parts)}."
     tables = () if found.labels is None else found.labels.not_compared
     further = found.not_compared if proven else filter(_is_worth_naming, found.not_compared)
-    if names := [name for name in dict.fromkeys((*tables, *further)) if name not in files]:
-        yield f"Not compared: {_few_names(_by_kind(names))}."
+    # `tables` also names single columns, which must not be counted as files.
+    other_files = _by_kind([name for name in further if name not in files and name not in tables])
+    if names := [*(name for name in tables if name not in files), *other_files]:
+        yield f"Not compared: {_few_names(names)}."
 
 
 def _is_worth_naming(name: str) -> bool:

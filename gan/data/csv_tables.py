@@ -5,9 +5,11 @@ The header is recognised by the columns that the caller needs, so title rows may
 
 from __future__ import annotations
 
+import operator
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Final
 
 from facechain.gan.errors import DatasetError
@@ -40,6 +42,12 @@ class CsvRow:
     cells: Mapping[str, str]
     surplus: tuple[str, ...] = ()
     headings: tuple[str, ...] = field(default=(), compare=False)
+
+    @property
+    def beyond_header(self) -> tuple[str, ...]:
+        """The cells for which the header row has no cell, not even an empty one."""
+        unnamed = len(list(takewhile(operator.not_, reversed(self.headings))))
+        return self.surplus[unnamed:]
 
     def value(self, names: Sequence[str]) -> str:
         """Return the cell in the first of these columns that exists, or "" if none does."""

@@ -237,11 +237,13 @@ def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
         )
     if twice := [name for name, count in headings.items() if count > 1]:
         raise DatasetError(f"{file.path} has two columns named {twice[0]!r}", advice="rename one of them")
-    if split := split_cell_lines(rows, PERSON_COLUMNS):
+    # A decimal comma or R's row names shift every row alike, so even numbers must not lie beyond the header.
+    too_long = [row.line for row in rows if any(row.beyond_header)]
+    if split := too_long or split_cell_lines(rows, PERSON_COLUMNS):
         raise DatasetError(
             f"{file.path} line {split[0]} has more cells than the table has columns",
-            advice='put quotes around values that contain a comma, as in "Lee, Ann", and give every column '
-            "a heading",
+            advice='put quotes around values that contain a comma, as in "Lee, Ann" or "0,25", and give every '
+            "column a heading",
         )
     named = file_column(headings) or ""
     rows = [

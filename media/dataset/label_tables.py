@@ -35,7 +35,8 @@ from facechain.system.files.text_tables import (
 from .inexact_names import InexactNames, split_image_suffix
 from .table import FILE_NAME
 
-TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")
+_JSON_SUFFIXES: Final = (".jsonl", ".ndjson")
+TABLE_SUFFIXES: Final = (*_JSON_SUFFIXES, ".csv", ".tsv")
 
 SIDECARS: Final = "*.json"
 """How an answer names all JSON files beside images."""
@@ -110,6 +111,12 @@ class LabelRow:
         return flat
 
 
+def is_text_table(path: str) -> bool:
+    """Return whether a file is read as CSV or JSON Lines. Excel's "Unicode Text" is, under a name such as `labels.txt`."""
+    name = posixpath.basename(path).lower()
+    return name.endswith(TABLE_SUFFIXES) or LABEL_TABLE_NAME.fullmatch(name) is not None
+
+
 class LabelTables:
     """The rows of a data set's tables, by the image files that they name."""
 
@@ -167,7 +174,7 @@ class LabelTables:
 
     def add_text(self, name: str, data: bytes, *, is_typed: bool = False) -> None:
         """Add a table in JSON Lines or CSV. With `is_typed`, a CSV column of numbers has numbers instead of text."""
-        table = LabelTable(name=name, is_text=name.lower().endswith((".csv", ".tsv")))
+        table = LabelTable(name=name, is_text=not name.lower().removesuffix(".txt").endswith(_JSON_SUFFIXES))
         read = _csv_rows if table.is_text else _json_rows
         rows = read(name, data, "strict")
         try:

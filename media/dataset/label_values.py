@@ -61,9 +61,16 @@ def is_in_terms_of(cell: object, column: str, label: object) -> bool:
     if column not in ATTRIBUTES:
         return (number := _number(cell)) is not None and float(number).is_integer()
     if str(label) in _TRUTH:
-        number = _number(cell)  # 0.0 and 1.0 may be probabilities
-        return _truth(cell) is not None or (isinstance(number, int) and number in (0, 1))
+        return are_truth_values(cell, label)
     return str(cell).strip().lower() in ATTRIBUTES[column]
+
+
+def are_truth_values(cell: object, label: object) -> bool:
+    """Return whether a label is a truth value, and a cell is one too, possibly written as 0 or 1."""
+    if _truth(label) is None:
+        return False
+    number = _number(cell)  # 0.0 and 1.0 may be probabilities
+    return _truth(cell) is not None or (isinstance(number, int) and number in (0, 1))
 
 
 def is_of_same_kind(cell: object, label: object) -> bool:

@@ -48,10 +48,10 @@ from .file_kinds import FileKind, holds_image, kind_of, pillow_decodes
 from .forms import folder_of_shard, unreadable_form
 from .label_tables import (
     SIDECARS,
-    TABLE_SUFFIXES,
     LabelRow,
     LabelTable,
     LabelTables,
+    is_text_table,
     read_sidecar,
     sidecar_names,
 )
@@ -317,9 +317,7 @@ class Contents:
             self.not_checked |= {name: str(error) for name, error in self.damaged.items()}
             self.damaged.clear()
         for name in (*self.texts, *self.not_checked):
-            if name.lower().endswith(TABLE_SUFFIXES) and not (
-                is_system_file(name) or name.endswith(_OWN_TABLES)
-            ):
+            if is_text_table(name) and not (is_system_file(name) or name.endswith(_OWN_TABLES)):
                 try:
                     self.tables.add_text(name, self.read(name, TABLE_BYTES_MAX))
                 except FileRejected as error:

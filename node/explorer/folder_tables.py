@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final
 
 from facechain.media.dataset.file_list import ListedFile
-from facechain.media.dataset.label_tables import TABLE_SUFFIXES, LabelTables
+from facechain.media.dataset.label_tables import LabelTables, is_text_table
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.served_folder import ServedFolder, file_rule
@@ -41,7 +41,7 @@ def _served_tables(snapshot: ChainSnapshot, folder: ServedFolder) -> list[Listed
     overview, rule = folder.overview(), file_rule(snapshot, folder.objects)
     tables, room_bytes = [], FILE_BYTES_MAX
     for file in () if overview is None else overview.attachments:
-        is_readable = file.path.lower().endswith(TABLE_SUFFIXES) and 0 < file.size_bytes <= room_bytes
+        is_readable = is_text_table(file.path) and 0 < file.size_bytes <= room_bytes
         if is_readable and folder.holds(file) and rule.serves(file.digest, folder.attaching):
             tables.append(file)
             room_bytes -= file.size_bytes

@@ -17,6 +17,7 @@ from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.chain_labels import PartLabels
 from facechain.media.dataset.label_digest import LabelHashes
 from facechain.media.dataset.label_values import (
+    are_truth_values,
     is_in_terms_of,
     is_of_same_kind,
     is_same_value,
@@ -234,7 +235,7 @@ class LabelComparison:
             cell, label = values[name], labels[name]
             is_same = is_same_value(cell, label, ignores_case=name in registered)
             is_plausible = is_same or is_of_same_kind(cell, label)
-            if is_own or (is_copy and is_plausible):
+            if is_own or (is_copy and (is_plausible or are_truth_values(cell, label))):
                 is_comparable = True
             elif is_copy and is_main:  # only an angle is an accepted other form of a label there
                 is_comparable = name != "yaw" or not (is_of_same_kind(cell, 0) or is_same_value(cell, None))

@@ -20,16 +20,22 @@ from facechain.client.auditing.image.bulk_inputs import AuditInput
 from facechain.client.auditing.image.published_seed import published_seed
 from facechain.client.auditing.image.regenerator import Regenerator, map_ahead
 from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
 from facechain.consensus.audit.combine_registrations import Result, deciding_registration
 from facechain.consensus.audit.judgement import judgement_of
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.audit.registration_tally import RegistrationTally
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset import layout
+from facechain.media.dataset.attachments import recorded_list
 from facechain.media.dataset.card_check import Listing, check_card
 from facechain.media.dataset.chain_labels import PartLabels
+from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.table import TABLE_BYTES_MAX
 from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
+from facechain.system.errors import FileRejected
 
 from .batch_check import undecoded, with_problem
 from .batch_download import BatchPruned, read_registered_batch
@@ -99,6 +105,8 @@ class LooseCheck:
         """The positions of the images that are there, by the id of every part that has them."""
         self._chosen: dict[bytes, Provenance] = {}
         """The parts whose labels the images have."""
+        self._by_author: dict[bytes, Provenance] = {}
+        """The parts in which the author of an image's deciding registration has registered it."""
 
     async def run(self, in_batches: Listing, cut_off: CutOff | None) -> LooseAudit:
         """Audit every image, and then the card, which can also lead to the files `in_batches`."""
@@ -122,6 +130,7 @@ class LooseCheck:
             # Its tables may likewise mention any path.
             unchecked += tuple(table for table, _ in contents.tables.leading_out)
             contents.tables.leading_out.clear()
+        await self._excuse_listed_tables()
         untied = (row.table.name for _, row in contents.tables.untied)
         labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
         if labels.problems or card.problems or self._needs_list:
@@ -153,6 +162,22 @@ class LooseCheck:
             is_list_removed=self._needs_list,
             registrations=self._registrations,
         )
+
+    async def _excuse_listed_tables(self) -> None:
+        """Let tables in an unknown encoding pass if they are, byte for byte, in a folder that the author published."""
+        undecodable, client = self._contents.tables.undecodable, self._trust.client
+        for part, provenance in self._by_author.items():
+            if not undecodable or client is None:
+                return
+            with suppress(ClientError, FileRejected):
+                if (recorded := recorded_list(provenance)) and (batch := await self._batch_of(part)):
+                    files = FileList.of(await download_list(client, batch.parts[0].id, recorded))
+                    for name in await in_thread(self._among, files, list(undecodable)):
+                        del undecodable[name]
+
+    def _among(self, files: FileList, names: Sequence[str]) -> list[str]:
+        listed = {file.digest for file in files.attachments()}
+        return [name for name in names if sha256(self._contents.read(name, TABLE_BYTES_MAX)) in listed]
 
     def _worst_first(self) -> list[str]:
         return sorted(self._failures, key=lambda failure: (-self._severities[failure], failure))
@@ -213,6 +238,8 @@ class LooseCheck:
         ]
         for provenance in provenances:
             self._present[provenance.batch].add(provenance.record_index)
+            if provenance.author == provenances[0].author:
+                self._by_author.setdefault(provenance.batch, provenance)
         provenance, fit = await self._best_fit(regenerator, entry, provenances)
         self._chosen.setdefault(provenance.batch, provenance)
         self._registrations.add(provenance, provenance.record.pixel_hash)

@@ -10,7 +10,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.client import ImageDataset, NodeClient, UsageError
 from facechain.media.dataset.label_tables import LabelTables
-from support.chain import SUBMITTER
+from support.chain import PRODUCER, SUBMITTER
 from support.cluster_charts import skip_charts
 from support.commands import joined, output, report
 from support.submitting import images
@@ -162,8 +162,10 @@ def test_undecodable_table_in_or_around_a_batch_folder_is_inconclusive():
         ("labels.csv", b"picture,hair\nb.png,red\n", "no `file_name` column"),
         ("labels.csv", b"file,hair\nother.png,red\n", "does not match any image"),
         ("labels.xlsx", b"PK", "is not read as a label table"),
+        ("labels.csv", b"file,score\nb.png,0,25\nc.png,1,5\n", "line 2 has more cells"),
+        ("labels.tsv", b"file\tscore\nb\tc.png\t1\nc\tb.png\t2\n", "line 2 has more cells"),
     ],
-    ids=["code page", "wide", "no file column", "other images", "workbook"],
+    ids=["code page", "wide", "no file column", "other images", "workbook", "decimal comma", "row names"],
 )
 def test_publishing_labels_is_refused_for_an_unusable_table(capsys, name, content, cause):
     (THEIRS / name).write_bytes(content)
@@ -246,6 +248,43 @@ def test_audit_compares_the_rows_that_produce_has_matched(image_node, names):
     assert run(["audit", "batch"]) == 0
 
 
+@pytest.mark.usefixtures("_registered")
+@pytest.mark.parametrize("name", ["labels.txt", "Metadata.TXT", "labels.csv.txt"])
+def test_audit_reads_a_table_that_was_saved_as_text(name):
+    (THEIRS / "labels.csv").unlink()
+    table = TABLE.replace(";", "\t")
+    for content, code in (
+        (table.encode("utf-16"), 0),
+        (table.replace("0,25", "0,75").encode("utf-16"), 2),
+        (table.encode("cp1250"), 8),
+        ("kočka\npes\n".encode("cp1250"), 0),
+    ):
+        (THEIRS / name).write_bytes(content)
+        assert run(["audit", "theirs"]) == code, content
+
+
+def test_truth_values_saved_as_numbers_are_compared_in_a_copy_of_the_table():
+    def write(*smiles):
+        rows = (f"{name},red,30,{smile}\n" for name, smile in zip(NAMES, smiles, strict=True))
+        (THEIRS / "labels.csv").write_bytes(("file,hair,age,smile\n" + "".join(rows)).encode())
+
+    write("true", "false", "true")
+    assert run(list(PRODUCE)) == 0
+    submit("batch")
+    for smiles, code in (((1, 0, 1), 0), ((0, 1, 0), 2), ((1, 1, 0), 2), ((0.2, 0.9, 0.4), 0)):
+        write(*smiles)
+        assert run(["audit", "theirs"]) == code, smiles
+
+
+@pytest.mark.usefixtures("_registered")
+def test_columns_that_were_not_compared_are_not_counted_as_files(capsys):
+    (THEIRS / "ratings.csv").write_text("file,score,hair colour\nb.png,good,3\nc.png,good,4\n")
+    (THEIRS / "votes.csv").write_text("file,score\nc.png,good\n")
+    assert run(["audit", "theirs"]) == 0
+    assert "score in ratings.csv" in (text := report(capsys))
+    assert ".csv files" not in text
+
+
 def test_other_tables_beside_a_usable_one_do_not_stop_publishing():
     (THEIRS / "metadata.csv").write_bytes(TABLE.encode())
     (THEIRS / "labels.txt").write_text("cat\ndog\n")
@@ -261,8 +300,19 @@ def test_published_folders_table_has_numbers_and_may_have_any_encoding_in_an_aud
         )
         output(capsys, "fetch", receipt["link"], "--out", f"got/{folder}")
         assert run(["audit", f"got/{folder}"]) == 0
+        assert run(["audit", folder]) == 0
         capsys.readouterr()
     assert run(["audit", "got"]) == 0
     assert ImageDataset("got/unicode").labels[0] == {"hair_colour": "žlutá", "score": 0.25}
     with pytest.raises(UsageError, match="line 2 cannot be read as UTF-8"):
         ImageDataset("got/czech")
+    Path("czech/labels.csv").write_bytes(TABLE.replace("0,25", "0,75").encode("cp1250"))
+    assert run(["audit", "czech"]) == 8
+
+
+@pytest.mark.usefixtures("_registered")
+def test_another_keys_published_folder_does_not_excuse_an_undecodable_table():
+    (THEIRS / "labels.csv").write_bytes(TABLE.replace("0,25", "0,75").encode("cp1250"))
+    with NodeClient() as node:
+        node.submit(THEIRS, key=PRODUCER, publish_folder=True, wait=1)
+    assert run(["audit", "theirs"]) == 8

@@ -143,11 +143,12 @@ def test_a_colour_key_of_16_bits_counts_and_an_opaque_alpha_channel_does_not(cap
             "labels.csv",
             ",File,Identity,Age,Score,Code\n0,C:\\x\\A.PNG,Zoë,30,0.5,007\n1,b,Bob,NA,1,12".encode(),
         ),
+        ("labels.csv", CSV.replace("\n", ",7\n").replace(",7\n", ",\n", 1).encode()),
         ("notes/labels.csv", (CSV + CSV).encode()),
         ("metadata.jsonl", JSONL.encode()),
         ("metadata.jsonl", JSONL.replace("\n", "\r\n\r\n").encode("utf-16")),
     ],
-    ids=["plain", "semicolons", "tabs", "pandas", "joined", "json", "json from windows"],
+    ids=["plain", "semicolons", "tabs", "pandas", "empty heading", "joined", "json", "json from windows"],
 )
 def test_tables_give_the_same_labels_however_they_were_saved(name, content):
     save("a.png", "b.png")
