@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from .blocks import MetadataKind, find_blocks
+from .blocks import MetadataBlock, MetadataKind, find_blocks
 from .tiff import ASCII, BYTE, C2PA_TAG, UNDEFINED, XMP_TAG, Directory, Tiff, TiffField
 
 EXIF_DIRECTORY: Final = 0x8769
 GPS_DIRECTORY: Final = 0x8825
-GPS_LATITUDE: Final = 2
+GPS_LATITUDES: Final = frozenset({2, 20})
+"""The tags GPSLatitude and GPSDestLatitude."""
 USER_COMMENT: Final = 0x9286
 MAKER_NOTE: Final = 0x927C
 WINDOWS_TAGS: Final = range(0x9C9B, 0x9CA0)
@@ -67,14 +68,21 @@ def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
 
 def has_position(data: bytes) -> bool:
     """Return whether an image file states a GPS position, in EXIF or in XMP's copy of it."""
-    for block in find_blocks(data):
-        if block.kind is MetadataKind.XMP and b"GPSLatitude" in block.content:
-            return True
-        if block.kind is MetadataKind.EXIF and (tiff := Tiff.of(block.content)):
-            pointers = filter(None, (page.fields.get(GPS_DIRECTORY) for page in tiff.pages()))
-            if any(GPS_LATITUDE in tiff.directory(tiff.first_number(item)).fields for item in pointers):
-                return True
-    return False
+    return any(
+        b"GPSLatitude" in block.content if block.kind is MetadataKind.XMP else states_position(block)
+        for block in find_blocks(data)
+    )
+
+
+def states_position(block: MetadataBlock) -> bool:
+    """Return whether a block is EXIF with the GPS position of the camera or of its subject."""
+    tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
+    if tiff is None:
+        return False
+    pointers = filter(None, (page.fields.get(GPS_DIRECTORY) for page in tiff.pages()))
+    return any(
+        not GPS_LATITUDES.isdisjoint(tiff.directory(tiff.first_number(item)).fields) for item in pointers
+    )
 
 
 def without_texts(exif: bytes, is_removed: Callable[[str, str], bool]) -> bytes:

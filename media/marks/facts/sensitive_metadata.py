@@ -21,8 +21,7 @@ from facechain.media.formats.png_text import RAW_PROFILE, decode_profile
 from facechain.media.marks.manifest_parser import find_store
 from facechain.media.metadata import xmp
 from facechain.media.metadata.blocks import MetadataBlock, MetadataKind, find_blocks
-from facechain.media.metadata.exif import GPS_DIRECTORY, GPS_LATITUDE, exif_texts
-from facechain.media.metadata.tiff import Tiff
+from facechain.media.metadata.exif import exif_texts, states_position
 from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.other_previews import has_other_preview
 
@@ -37,7 +36,8 @@ PREVIEWS: Final = "previews of other images"
 _FIELD_NAMES: Final = {
     POSITIONS: "GPS(?:Dest)?Latitude|Sub-?location|Location",
     CAMERAS: "(?:Camera)?OwnerName|(?:Body|Camera|Lens|Internal)?SerialNumber|0xa43[015]|0xc62f",
-    CONTACTS: "Ci(?:Email|Tel)Work|CiAdr(?:Extadr|Pcode)|Contact|E-?mail|(?:Tele)?phone",
+    CONTACTS: "Ci(?:Email|Tel)Work|CiAdr(?:Extadr|Pcode)|Contact|E-?mail|(?:Tele)?phone"
+    "|Licensor(?:Email|Telephone[12]|StreetAddress|PostalCode)",
 }
 """The PNG keywords, XMP properties and EXIF tags (in hex) that hold each kind of data."""
 _KEYS: Final = {
@@ -83,7 +83,7 @@ def find_disclosures(data: bytes) -> tuple[str, ...]:
             found.update(_in_xmp(block.content))
         elif block.key.lower() in _IPTC_PROFILES:
             found.update(_in_iptc(decode_profile(block.content)))
-        elif _has_position(block):
+        elif states_position(block):
             found.add(POSITIONS)
     found.update(_in_iptc(data))
     tools = {label.tool for label in read_labels(data)} if texts else set()
@@ -160,11 +160,3 @@ def _texts(block: MetadataBlock) -> Iterator[tuple[str, str]]:
 
 def _xmp_texts(packet: bytes) -> Iterator[tuple[str, str]]:
     return ((item.name, text) for item in xmp.properties(packet) for text in item.values)
-
-
-def _has_position(block: MetadataBlock) -> bool:
-    tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
-    if tiff is None:
-        return False
-    pointers = filter(None, (page.fields.get(GPS_DIRECTORY) for page in tiff.pages()))
-    return any(GPS_LATITUDE in tiff.directory(tiff.first_number(item)).fields for item in pointers)
