@@ -26,6 +26,7 @@ from facechain.consensus.payloads import (
     MAX_VALUE_BYTES,
 )
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.system.files.atomic_write import write_atomically
 
 from .errors import StageError
@@ -206,9 +207,16 @@ def stages_document(stages: Sequence[StageRecord]) -> dict[str, object]:
     return {"format": FORMAT, "stages": [record.to_json() for record in extend(stages)]}
 
 
-def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:
-    """Save the provenance records `stages` as `stage.json` in `folder`, and return that file's path."""
-    data = canonical_json(stages_document(stages))
+def write_stages(
+    folder: Path, stages: Sequence[StageRecord], verdict: GeneratorVerdict | None = None
+) -> Path:
+    """Save the provenance records `stages` as `stage.json` in `folder`, and return that file's path.
+
+    `verdict` is that on the faces which the folder shows, if they were generated.
+    """
+    data = canonical_json(
+        stages_document(stages) | ({} if verdict is None else {VERDICT_FIELD: verdict.to_json()})
+    )
     path = folder / STAGE_FILE
     write_atomically(path, lambda temporary: temporary.write_bytes(data))
     return path

@@ -109,9 +109,8 @@ def cluster(
     if stored.has_real_faces(shown_images(result)):
         label_sheets(out)
     source = before[-1].label if before else None
-    write_stages(
-        out, extend(before, clustering_record(result, options, source, shape=faces.images.shape[1:3]))
-    )
+    record = clustering_record(result, options, source, shape=faces.images.shape[1:3])
+    write_stages(out, extend(before, record), stored.verdict())
     content, lines = clustering_result(result, out, digest, seed=parse_seed(seed))
     emit(content, as_json=as_json, lines=lines)
 

@@ -17,6 +17,7 @@ from facechain.media.dataset.secret_files import has_private_measurements
 from facechain.media.files.file_origin import has_sheet_keyword, origin_of_source
 from facechain.media.files.generator_file import ends_and_hash, may_be_generator, trained_generator
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
+from facechain.media.files.report_label import ReportContent, read_report_label
 from facechain.media.formats.identification import format_of
 from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
@@ -123,6 +124,16 @@ def in_attached_generator(name: str, digest: bytes, file: IO[bytes]) -> PrivateC
     return PrivateContent(unfiltered_attachments=(name,))
 
 
+def in_report(name: str, start: bytes) -> PrivateContent:
+    """Examine an attachment that begins with `start`, and may be a page from `facechain report`."""
+    contents = read_report_label(start)
+    kinds = {ReportContent.REAL_FACES: SHEETS, ReportContent.MEASUREMENTS: MEASUREMENTS}
+    return PrivateContent(
+        files={what: [name] for content, what in kinds.items() if content in contents},
+        unfiltered_attachments=(name,) if ReportContent.UNFILTERED in contents else (),
+    )
+
+
 def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateContent:
     """Examine a file that is published without being registered. `verdict` is that on the images of its folder."""
     copies = (name,) if verdict.may_be_copies and format_of(data) is not None else ()
@@ -135,7 +146,7 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
 
 
 def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
-    """Examine the `.xmp` files, stage files and generators inside an attachment. An archive with images cannot be attached."""
+    """Examine the `.xmp` files, stage files, reports and generators inside an attachment. An archive with images cannot be attached."""
     from facechain.media.dataset.attachment_contents import packed_files
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar, private_in_sidecar
 
@@ -145,6 +156,8 @@ def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
             found.append(PrivateContent.of([(packed.path, private_in_sidecar(packed.read()))]))
         elif packed.unpacked_path.endswith(STAGE_FILE):
             found.append(PrivateContent.of([(packed.path, private_in(packed.path, packed.read()))]))
+        elif read_report_label(packed.head):
+            found.append(in_report(packed.path, packed.head))
         elif may_be_generator(packed.head):
             ends, digest = ends_and_hash(packed.pieces())
             content = in_attached_generator(packed.path, digest, io.BytesIO(ends))
@@ -169,6 +182,7 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
                     found.append(PrivateContent.of([(shown, private)]))
                 elif digest in attached:
                     found.append(in_attachment(shown, data, search.of_member(path, name)))
+                    found.append(in_report(shown, data))
                     found.append(in_attached_generator(shown, digest, io.BytesIO(data)))
         found.append(PrivateContent(verdict=verdict_on_files(path, source, names)))
     if any(digest not in images for digest in attached):

@@ -28,6 +28,7 @@ from facechain.media.files.listed_paths import (
     why_unsafe,
     with_folders,
 )
+from facechain.media.files.report_label import LABEL_END_BYTES
 from facechain.system.errors import FileRejected, MissingPackageError
 from facechain.system.files.bounded_read import MAX_FILE_BYTES
 from facechain.system.files.file_names import is_system_file
@@ -37,7 +38,7 @@ from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchRejected
 from .inherited_attachments import still_attached
 from .open_folder_or_archive import open_tree
-from .private_content import PrivateContent, in_archive, in_attached_generator, in_attachment
+from .private_content import PrivateContent, in_archive, in_attached_generator, in_attachment, in_report
 from .secret_checks import check_no_sheet, possible_sheets, refuse_files
 from .sharded_folder import ShardedFolder, find_shards, open_shards
 
@@ -283,7 +284,7 @@ def _hash_attachments(
 def _private_content(
     path: Path, source: FolderSource | ZipSource, attached: Sequence[str], digests: Mapping[str, bytes]
 ) -> Iterator[PrivateContent]:
-    """Examine the attached images, generators, stage files and `.xmp` files, and the files inside attached archives."""
+    """Examine the attached images, generators, stage files, reports and `.xmp` files, and the files inside attached archives."""
     from facechain.media.marks.facts.sensitive_metadata import is_sidecar
     from facechain.media.marks.origin_label import read_origin_label
 
@@ -292,6 +293,8 @@ def _private_content(
         size_bytes = _size_of(source, name)
         if not (is_sidecar(name) or name.endswith(STAGE_FILE) or is_image(source, name)):
             with source.open(name) as file:
+                yield in_report(source.describe(name), file.read(LABEL_END_BYTES))
+                file.seek(0)
                 yield in_archive(source.describe(name), file)
             if size_bytes >= GENERATOR_BYTES_MIN:
                 with source.open(name) as file:

@@ -19,6 +19,7 @@ from facechain.gan.data.thumbnails import thumbnail
 from facechain.gan.errors import DatasetError
 from facechain.gan.result_folders import face_folder, is_chart
 from facechain.media.files.file_origin import origin_of_paths, origin_of_source
+from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.files.nested_archives import open_container
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 
@@ -73,6 +74,14 @@ class StoredImages:
         names = {self.faces.names[number] for number in shown}
         files = (file for file in list_files(self.path, IngestStatistics()) if file.name in names)
         return any(read_origin_label(file.read()) is OriginLabel.REAL_FACES for file in files)
+
+    def verdict(self) -> GeneratorVerdict | None:
+        """Return what the records say about the generator of a folder's images. Return None for an archive or an array."""
+        return (
+            GeneratorVerdict.of_all(map(VerdictSearch().of_image, self._ends()))
+            if self.path.is_dir()
+            else None
+        )
 
     def _ends(self) -> list[Path]:
         """Return one file of each folder, since records may lie above it, and every link, which may lead anywhere."""

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from facechain.consensus.audit.privacy_claims import WITHHELD
+from facechain.consensus.audit.privacy_claims import WITHHELD, public_data_name
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import Pixels
@@ -32,7 +32,6 @@ from facechain.gan.training.train_generator import (
     LOSSES_FILE,
     SAMPLE_COLUMNS,
     SAMPLE_SEED,
-    SAMPLES,
     read_stats,
 )
 from facechain.gan.training.training_data import TrainingData
@@ -46,6 +45,10 @@ from facechain.media.dataset.layout import (
     SCATTER_FILE,
     STAGE_FILE,
 )
+from facechain.media.files.file_origin import origin_of_paths
+from facechain.media.files.generator_verdict import VerdictSearch
+from facechain.media.files.report_label import ReportContent
+from facechain.system.files.file_names import SAMPLES
 
 from .batch_sections import (
     SubmittedPart,
@@ -151,6 +154,8 @@ class ReportData:
     pictures: Mapping[str, ReportImage]
     missing: tuple[str, ...]
     """What the report lacks, in the order in which to add it. Each is a `Step` with the commands that do so."""
+    private_content: tuple[ReportContent, ...] = ()
+    """What the page's label says, so that a copy is recognised among the files of a published folder."""
     how: Mapping[str, str] = field(default_factory=lambda: PARTS)
     """The advice on how to get each optional part of the page."""
     has_run: bool = True
@@ -215,6 +220,7 @@ def gather(sources: Sources) -> ReportData:
         trail=provenance_rows(batch, parts, stages, anchored) if batch is not None else (),
         pictures=_pictures(sources, _run_pictures(run, folder), parts),
         missing=tuple(_missing(advice, document, batch_json, stages, anchored, has_stats=bool(stats))),
+        private_content=_private_content(sources, stages, is_evaluated=document is not None),
         how=advice.by_part(),
     )
 
@@ -250,8 +256,25 @@ def _gather_batch(sources: Sources) -> ReportData:
         trail=provenance_rows(batch, parts, stages, anchored),
         pictures=_pictures(sources, {}, parts),
         missing=() if parts else (Step("the ledger's receipt: ", advice.receipt()),),
+        private_content=_private_content(sources, stages, is_evaluated=False),
         how=advice.by_part_of_batch(),
     )
+
+
+def _private_content(
+    sources: Sources, stages: Sequence[StageRecord], *, is_evaluated: bool
+) -> tuple[ReportContent, ...]:
+    """Return what a report on these sources shows that its author may not mean to publish."""
+    kinds = {stage.stage_type for stage in stages}
+    is_measured = is_evaluated or not kinds.isdisjoint({StageType.EVALUATION, StageType.PRIVACY})
+    has_crops = sources.batch is not None and bool(origin_of_paths([sources.batch / BATCH_FILE]).real_faces)
+    folders = filter(None, (None if sources.is_built_in else sources.run, sources.batch))
+    contents = {
+        ReportContent.REAL_FACES: sources.real is not None or has_crops,
+        ReportContent.MEASUREMENTS: is_measured and public_data_name(stages) is not None,
+        ReportContent.UNFILTERED: any(VerdictSearch().of_folder(each).may_be_copies for each in folders),
+    }
+    return tuple(content for content, is_there in contents.items() if is_there)
 
 
 def find_subject(name: Path | None, batch: Path | None) -> tuple[Path | None, Path | None]:

@@ -13,6 +13,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from facechain.consensus.audit.privacy_claims import stage_warning
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.files.report_label import LABEL_NAME
 from facechain.media.marks.generator_model import name_in
 
 from .collect import ReportData
@@ -77,6 +78,7 @@ def render(gathered: ReportData) -> str:
         .get_template(TEMPLATE)
         .render(
             data=gathered,
+            label_name=LABEL_NAME,
             sections=sections,
             headings=dict(sections),
             how=gathered.how,

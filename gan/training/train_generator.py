@@ -85,6 +85,7 @@ from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
+from facechain.system.files.file_names import SAMPLES
 from facechain.system.files.synced import make_folders, sync_files
 
 from .collapse import GRACE_IMAGES, TYPICAL_VARIETY, CollapseWatch, Distinctness, variety
@@ -101,7 +102,6 @@ from .tensorboard_log import EventLog
 
 STATS_FILE = "stats.jsonl"
 LOSSES_FILE = "losses.png"
-SAMPLES = "samples"
 SAMPLE_COLUMNS = 8
 VARIETY_IMAGES = 1_000
 """Number of real faces whose pixel variation is the baseline for detecting mode collapse."""

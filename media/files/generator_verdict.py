@@ -29,7 +29,7 @@ from facechain.consensus.audit.privacy_claims import (
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.built_in_generators import built_in_generator
 from facechain.system.errors import ExplainedError
-from facechain.system.files.file_names import BATCH_FILE, ORIGIN_FILE, STAGE_FILE
+from facechain.system.files.file_names import BATCH_FILE, ORIGIN_FILE, SAMPLES, STAGE_FILE
 from facechain.system.files.file_sources import Source, read_path
 
 from .file_origin import RANDOM_SEED_FIELD, both_ends, has_guessable_seed
@@ -186,6 +186,10 @@ class VerdictSearch:
             found += (self._on_disk(end.parent) for end in both_ends(file))
         return GeneratorVerdict.of_all(found)
 
+    def of_folder(self, folder: Path) -> GeneratorVerdict:
+        """Return the verdict on whatever images are directly in a folder on disk."""
+        return self._on_disk(folder)
+
     def of_member(self, path: Path, name: str) -> GeneratorVerdict:
         """Return the verdict on an image of the source at `path`, which is known not to be a link."""
         folder = posixpath.dirname(name)
@@ -214,16 +218,20 @@ class VerdictSearch:
                 return replace(verdict, is_seed_guessable=True)
         return verdict
 
-    def _closest_on_disk(self, folder: Path, *, is_own: bool) -> GeneratorVerdict:
-        """Unless the image is in `folder` itself, a training run's record does not count, since it may be above anything."""
+    def _closest_on_disk(
+        self, folder: Path, *, is_own: bool, is_in_samples: bool = False
+    ) -> GeneratorVerdict:
+        """A training run's record may be above anything, so it counts only for images in `folder` or in its samples."""
         for name in (BATCH_FILE, STAGE_FILE):
             with suppress(*_NOT_OUR_RECORD):
                 if data := _read_record(folder / name):
-                    verdict = GeneratorVerdict.of_record(data, needs_generation=not is_own)
+                    verdict = GeneratorVerdict.of_record(data, needs_generation=not (is_own or is_in_samples))
                     if is_own or not (verdict.may_be_copies or verdict.is_seed_guessable):
                         return verdict
                     return replace(verdict, records_above=(str(folder / name),))
-        return GeneratorVerdict() if folder == folder.parent else self._above(folder.parent, is_own=False)
+        if folder == folder.parent:
+            return GeneratorVerdict()
+        return self._above(folder.parent, is_own=False, is_in_samples=folder.name == SAMPLES)
 
 
 def _read_record(path: Path) -> bytes:

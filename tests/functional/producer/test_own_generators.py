@@ -14,7 +14,7 @@ from facechain.media.built_in_generators import GENERATORS, PORTRAITS
 from support.chain import SUBMITTER
 from support.commands import joined
 from support.faces import made_faces, write_folder
-from support.folder_trees import image, read_tree, write_tree
+from support.folder_trees import image, read_tree, write_tree, zipped
 
 pytestmark = pytest.mark.usefixtures("image_node")
 pytest.importorskip("torch")
@@ -193,6 +193,47 @@ def test_the_verdict_is_found_from_a_subfolder_and_through_links(said):
         said(way.format("run/honest"))
     said("generate --count 1 --out built-in")
     said(WAYS[0].format(shutil.make_archive("made/built-in", "zip", "built-in")))
+
+
+def test_a_runs_samples_are_refused_unless_it_is_private(said):
+    said(TRAIN)
+    said("certificate new Example")
+    for way in WAYS:
+        assert "--disclose unfiltered" in said(way.format("run/samples"), 5)
+    said(WAYS[0].format(write_tree("run/other/samples", {"1.png": image(1)})))
+    said(f"{TRAIN} --dp-epsilon 9 --out private")
+    said(WAYS[0].format("private/samples"))
+
+
+def test_charts_of_clusters_get_the_verdict_on_their_faces(said):
+    said(TRAIN)
+    said(f"{TRAIN} --from run --out tuned")
+    said("produce --generator tuned --count 4 --clusters 1 --micro-batch 2 --no-submit --out filtered")
+    said("generate --generator run --count 4 --out made")
+    shutil.copytree("made", "made/keep", ignore=shutil.ignore_patterns("*.json", "*.txt", "keep"))
+    for images, code in (("filtered", 0), ("made/keep", 5)):
+        said(f"cluster --images {images} --clusters 2 --out charts-{code}")
+        said(f"submit --batch charts-{code}/cluster-medoids.png --model m --key sam --yes --dry-run", code)
+
+
+@pytest.mark.parametrize("is_packed", [False, True])
+def test_an_attached_report_is_refused_for_what_it_shows(said, is_packed):
+    def attach(subject, options="", *, code):
+        said(f"report {subject} --mining-blocks 0 --out page.html")
+        page = Path("page.html").read_bytes()
+        write_tree("set", {"1.png": image(1), "page": zipped({"a.html": page}) if is_packed else page})
+        return said(f"submit --batch set --publish-folder --key sam --yes --dry-run {options}", code)
+
+    said(TRAIN)
+    assert "--disclose unfiltered" in attach("run", code=5)
+    attach("run", "--disclose unfiltered", code=0)
+    assert "sheets of real faces" in attach("run --faces faces", "--disclose unfiltered", code=5)
+    said(f"{TRAIN} --dp-epsilon 9 --out private")
+    attach("private", code=0)
+    said("evaluate --generator private --data faces --count 20 --no-distances --out private")
+    assert "--disclose measurements" in attach("private", code=5)
+    said("submit --batch set --publish-folder --key sam --yes --no-objects")
+    assert "--disclose measurements" in said("submit --batch set --upload-only --key sam --yes", 5)
 
 
 @pytest.mark.parametrize("attached", ["faces", "generator", "onnx", "zip", "gztar", "onnx.gz"])
