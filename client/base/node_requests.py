@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.consensus.base import bounded_json
 from facechain.consensus.base.steps import Step, StepKind
-from facechain.node.wire.stall_limit import stall_limit
+from facechain.node.wire.stall_limit import Stalled, stall_limit
 
 from .connection_errors import CallerTimeout, ProxyBypassed, unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
@@ -27,7 +27,7 @@ from .failures import is_line_failure
 from .node_url import base_url, without_credentials
 from .node_version import NodeTooOld, is_supported
 from .responses import AnswerError, Fields
-from .retries import Download, LineState, RequestSize, Retries
+from .retries import Download, LineState, RequestSize, Retries, SilenceLimit
 
 if TYPE_CHECKING:
     from .transport import HttpResponse, HttpTransport
@@ -144,6 +144,7 @@ class NodeSession:
 
     _drop_delays_seconds: tuple[float, ...] = ()
     _deadline: float | None = None
+    _silence: SilenceLimit | None = None
 
     def __init__(
         self,
@@ -195,9 +196,14 @@ class NodeSession:
         return view
 
     def persistent_for(self, seconds: float) -> Self:
-        """Return a `persistent` view that waits less than `seconds` in total between the retries of one request."""
+        """Return a `persistent` view that waits less than `seconds` in total between the retries of one request.
+
+        Its requests also stop waiting once the node has been silent for `seconds`, or for 10 seconds if that is longer.
+        A view that is made from such a view shares that limit.
+        """
         view, count = self.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
         view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - a copy of this object
+        view._silence = self._silence or SilenceLimit(seconds)  # noqa: SLF001 - a copy of this object
         return view
 
     def until(self, deadline: float) -> Self:
@@ -211,7 +217,7 @@ class NodeSession:
 
     def retries(self) -> Retries:
         """Return a new retry budget for one transfer. Only a persistent session allows retries."""
-        return Retries(self._line, self._drop_delays_seconds)
+        return Retries(self._line, self._drop_delays_seconds, self._silence)
 
     @property
     def upload_size(self) -> RequestSize:
@@ -351,12 +357,16 @@ class NodeSession:
         with self._connection_errors():
             try:
                 async with limit, send(more=download.range_headers(), stall_seconds=stall_seconds) as answer:
+                    if self._silence is not None:
+                        self._silence.on_answer()
                     await self._check(answer, request)
                     download.on_response(answer.status, answer.headers)
-                    return await _read(request, answer, download.content, stall_seconds)
-            except OSError:
+                    return await _read(request, answer, download.content, self._stall_seconds)
+            except OSError as error:
                 if limit.expired():
                     raise CallerTimeout from None
+                if isinstance(error, Stalled) and self._silence is not None:
+                    self._silence.on_stall(stall_seconds or 0.0)
                 raise
 
     def _has_new_token(self, error: ClientError, sent: str | None) -> bool:
@@ -368,7 +378,11 @@ class NodeSession:
 
     @property
     def _stall_seconds(self) -> float | None:
-        return REQUEST_SECONDS if self._request_seconds is None else None
+        if self._request_seconds is not None:
+            return None
+        return (
+            REQUEST_SECONDS if self._silence is None else min(REQUEST_SECONDS, self._silence.stall_seconds())
+        )
 
     async def _waited_as_told(self, error: ClientError, waited_seconds: float) -> bool:
         """Sleep for the time that the error's `Retry-After` asks for, and return True.

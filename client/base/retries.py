@@ -6,6 +6,7 @@ This module decides when to retry a request, how large a request may be, and whe
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -19,6 +20,10 @@ OUTAGE_SECONDS: Final = 60.0
 """How long requests that time out are retried, counted from the first failure since the last progress."""
 QUICK_RETRIES: Final = 4
 """The maximum number of retries if the node has not answered yet, since its address may simply be wrong."""
+SILENCE_SECONDS_MIN: Final = 10.0
+"""How long a node may be silent even if the caller's timeout is shorter, since a loaded machine can answer late."""
+LAST_STALL_SECONDS: Final = 1.0
+"""How long a request may stall after the node has been silent for the caller's whole timeout."""
 PROGRESS_BYTES: Final = 2**14
 """The number of new bytes that an interrupted download must receive to count as progress."""
 TARGET_SECONDS: Final = 5.0
@@ -44,11 +49,42 @@ class LineState:
         """Whether the node has reported a version that this client supports."""
 
 
+class SilenceLimit:
+    """Limits how long a series of requests waits for a node that has stopped answering.
+
+    A submission goes on after many of its requests fail, so a limit on each would add up. The time runs from the start
+    of the first stall, and any answer resets it. Time in the queue and a transfer that makes progress do not start it.
+    """
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = max(seconds, SILENCE_SECONDS_MIN)
+        self._answered_at = -math.inf
+        self._silent_since: float | None = None
+
+    def on_answer(self) -> None:
+        self._answered_at, self._silent_since = time.monotonic(), None
+
+    def on_stall(self, seconds: float) -> None:
+        """Record that a request has failed after it stalled for `seconds`."""
+        if self._silent_since is None:
+            self._silent_since = max(time.monotonic() - seconds, self._answered_at)
+
+    def stall_seconds(self) -> float:
+        """Return how long the next request may stall."""
+        silent_seconds = 0.0 if self._silent_since is None else time.monotonic() - self._silent_since
+        return max(self._seconds - silent_seconds, LAST_STALL_SECONDS)
+
+    def is_reached(self) -> bool:
+        return self.stall_seconds() <= LAST_STALL_SECONDS
+
+
 class Retries:
     """The retry budget of one transfer."""
 
-    def __init__(self, line: LineState, delays_seconds: Sequence[float]) -> None:
-        self._line, self.delays_seconds = line, delays_seconds
+    def __init__(
+        self, line: LineState, delays_seconds: Sequence[float], silence: SilenceLimit | None = None
+    ) -> None:
+        self._line, self.delays_seconds, self._silence = line, delays_seconds, silence
         self._failures, self._first_failure_at = 0, 0.0
 
     def reset(self) -> None:
@@ -72,6 +108,8 @@ class Retries:
 
     def _is_worth_repeating(self, error: ClientError) -> bool:
         if self._failures >= len(self.delays_seconds):
+            return False
+        if self._silence is not None and self._silence.is_reached():
             return False
         if failure_of(error) is Failure.DROPPED:
             return self._line.has_answered or self._failures < QUICK_RETRIES

@@ -6,8 +6,10 @@ from contextlib import AsyncExitStack, aclosing
 import pytest
 from aiohttp import web
 
-from facechain.client import NodeApi, UnreachableError
-from facechain.client.base import node_requests, transport
+from facechain.client import AsyncNodeClient, NodeApi, UnreachableError
+from facechain.client.base import node_requests, retries, transport
+from support.chain import SUBMITTER
+from support.pictures import make_picture
 
 
 async def test_requests_share_a_bounded_number_of_connections(serve, monkeypatch):
@@ -59,3 +61,85 @@ async def test_wait_gives_up_on_a_frozen_node(serve, monkeypatch):
     async with NodeApi(await serve(handler)) as api:
         with pytest.raises(UnreachableError, match="timed out"):
             await api.wait(bytes(32), confirmations=1, timeout_seconds=0)
+
+
+@pytest.fixture
+def short_silence(monkeypatch):
+    monkeypatch.setattr(retries, "SILENCE_SECONDS_MIN", 0.5)
+    monkeypatch.setattr(retries, "LAST_STALL_SECONDS", 0.1)
+
+
+@pytest.mark.usefixtures("short_silence")
+async def test_submit_gives_up_on_a_frozen_node_and_keeps_the_draft(serve, monkeypatch, tmp_path):
+    monkeypatch.setattr(node_requests, "REQUEST_SECONDS", 10**6)
+    (path := tmp_path / "face.png").write_bytes(make_picture(1).data)
+
+    async def handler(request):
+        await asyncio.Event().wait()
+
+    async with AsyncNodeClient(await serve(handler), data_dir=tmp_path / "data") as node:
+        with pytest.raises(UnreachableError, match="timed out") as raised:
+            await node.submit([path], key=SUBMITTER, wait=1, timeout_seconds=0)
+    assert raised.value.is_batch_kept
+
+
+@pytest.mark.usefixtures("short_silence")
+async def test_requests_share_one_timeout_until_the_node_answers_again(serve, monkeypatch):
+    monkeypatch.setattr(retries, "LAST_STALL_SECONDS", 0.4)
+    limits, ask = [], transport.HttpTransport.ask
+
+    def recording(*arguments, **keywords):
+        limits.append(keywords["stall_seconds"])
+        return ask(*arguments, **keywords)
+
+    async def handler(request):
+        return await asyncio.Event().wait() if request.path == "/frozen" else web.json_response({})
+
+    monkeypatch.setattr(transport.HttpTransport, "ask", recording)
+    async with NodeApi(await serve(handler)) as api:
+        await api.get("/")
+        view = api.persistent_for(0.5)
+        with pytest.raises(UnreachableError):
+            await view.get("/frozen")
+        await view.persistent_for(0.5).get("/")
+        await view.get("/")
+    assert limits == [node_requests.REQUEST_SECONDS, 0.5, 0.4, 0.5]
+
+
+async def test_stalled_request_is_repeated_within_the_timeout(serve, monkeypatch):
+    monkeypatch.setattr(node_requests, "REQUEST_SECONDS", 0.5)
+    stalls = iter([False, True])
+
+    async def handler(request):
+        return await asyncio.Event().wait() if next(stalls, False) else web.json_response({})
+
+    async with NodeApi(await serve(handler)) as api:
+        view = api.persistent_for(300)
+        assert [await view.get("/"), await view.get("/")] == [{}, {}]
+
+
+@pytest.mark.usefixtures("short_silence")
+async def test_steady_transfer_and_the_queue_behind_it_outlast_the_timeout(serve, monkeypatch):
+    monkeypatch.setattr(transport, "CONNECTIONS_MAX", 1)
+
+    async def handler(request):
+        response = web.StreamResponse()
+        await response.prepare(request)
+        for _ in range(15):
+            await response.write(b" " * 2**12)
+            await asyncio.sleep(0.05)
+        await response.write(b"{}")
+        return response
+
+    async with NodeApi(await serve(handler)) as api:
+        view = api.persistent_for(0)
+        assert await asyncio.gather(*(view.call("POST", "/look-ups") for _ in range(2))) == [{}, {}]
+
+
+async def test_late_answer_is_awaited_even_with_no_timeout(serve):
+    async def handler(request):
+        await asyncio.sleep(0.2)
+        return web.json_response({})
+
+    async with NodeApi(await serve(handler)) as api:
+        assert await api.persistent_for(0).get("/") == {}
