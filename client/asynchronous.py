@@ -170,7 +170,8 @@ class AsyncNodeClient:
         """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted.
 
         `image` is a path, the bytes of a file, an open binary file, a Pillow image, or a hash in a string. A Pillow
-        image is judged by its upright pixels alone, and the result's `is_file_examined` is then False.
+        image is judged by its pixels alone, and the result's `is_file_examined` is then False. It is first turned
+        upright, unless it was opened from a PNG, WebP or GIF file, whose pixels are registered as they are stored.
 
         A public image from the built-in `portraits` generator is also regenerated, and the audit fails if the
         result differs. Pass `regenerate=True` to raise a `ClientError` if regeneration is not possible, or

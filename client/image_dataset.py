@@ -26,6 +26,7 @@ from facechain.media.dataset.label_tables import LabelTables, is_text_table
 from facechain.media.dataset.layout import METADATA_FILE, PROOF_FILE
 from facechain.media.dataset.table import FILE_NAME, TABLE_BYTES_MAX, image_stem, read_metadata
 from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF
+from facechain.media.pixels.frames import is_hashed_as_stored
 from facechain.media.pixels.open_image import to_rgb
 from facechain.system.errors import FileRejected
 from facechain.system.files.bounded_read import read_file
@@ -73,7 +74,7 @@ class ImageDataset:
 
     def __getitem__(self, index: int) -> tuple[Any, dict[str, Any]]:
         with Image.open(f"{self.folder}/{self.names[index]}") as image:
-            if image.format not in {"PNG", "WEBP"}:  # the pixel hash ignores their orientation too
+            if not is_hashed_as_stored(image):
                 ImageOps.exif_transpose(image, in_place=True)
             pixels = np.array(to_rgb(image))
         return pixels if self.transform is None else self.transform(pixels), dict(self.labels[index])

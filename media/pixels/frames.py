@@ -25,7 +25,7 @@ from .png_batch_decoder import is_plain
 from .png_frames import has_intact_rows, png_frames
 
 if TYPE_CHECKING:
-    from PIL.Image import Transpose
+    from PIL.Image import Image, Transpose
     from PIL.ImageFile import ImageFile
 
 AS_STORED: Final = frozenset({PNG, WEBP, GIF})
@@ -128,6 +128,11 @@ def is_large(data: bytes) -> bool:
     except ImageRejected:
         return False
     return any(width * height > LARGE_PIXELS for width, height in sizes)
+
+
+def is_hashed_as_stored(image: Image) -> bool:
+    """Return whether Pillow opened an image from a file in one of the formats of `AS_STORED`."""
+    return any(image.format == stored.decoder for stored in AS_STORED)
 
 
 def stored_orientation(data: bytes) -> Transpose | None:

@@ -32,7 +32,7 @@ class GivenImage:
     data: bytes
     name: str = "image"
     is_file: bool = True
-    """False if the caller had only pixels. `data` is then a PNG file with nothing but those."""
+    """False if the caller had only pixels. `data` is then a PNG file with nothing but those and their orientation."""
 
 
 def read_given(image: object) -> GivenImage:
@@ -42,7 +42,7 @@ def read_given(image: object) -> GivenImage:
     if isinstance(image, bytes | bytearray | memoryview):
         return GivenImage(data=bytes(image))
     if isinstance(image, PillowImage):
-        return GivenImage(data=_upright_png(image), is_file=False)
+        return GivenImage(data=_as_png(image), is_file=False)
     with reading_input():
         if isinstance(image, os.PathLike):
             return GivenImage(data=read_image_file(Path(image)), name=os.fspath(image))
@@ -84,15 +84,23 @@ def _read_nothing(file: BinaryIO) -> object:
     return None if iscoroutinefunction(file.read) else file.read(0)
 
 
-def _upright_png(image: PillowImage) -> bytes:
-    from PIL import ImageOps
+def _as_png(image: PillowImage) -> bytes:
+    """Encode an image so that it has the pixel hash of the file that it was opened from, or else is upright."""
+    from PIL import Image, ImageOps
 
-    file = io.BytesIO()
+    from facechain.media.pixels.frames import is_hashed_as_stored
+    from facechain.media.pixels.open_image import ORIENTATION, find_orientation
+
+    file, exif = io.BytesIO(), Image.Exif()
     try:
-        upright = ImageOps.exif_transpose(image)
-        if upright.mode not in _PNG_MODES:
-            upright = upright.convert("RGBA" if upright.has_transparency_data else "RGB")
-        upright.save(file, "PNG", compress_level=1, icc_profile=None)
+        pixels = image.copy() if is_hashed_as_stored(image) else ImageOps.exif_transpose(image)
+        if (
+            find_orientation(pixels) is not None
+        ):  # the search for copies also tries the image as it is displayed
+            exif[ORIENTATION] = pixels.getexif()[ORIENTATION]
+        if pixels.mode not in _PNG_MODES:
+            pixels = pixels.convert("RGBA" if pixels.has_transparency_data else "RGB")
+        pixels.save(file, "PNG", compress_level=1, icc_profile=None, exif=exif)
     except (OSError, ValueError, SystemError) as error:
         raise UsageError(f"the Pillow image cannot be read: {error}") from error
     return file.getvalue()

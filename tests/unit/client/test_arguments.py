@@ -48,6 +48,31 @@ def test_pillow_image_is_judged_by_its_upright_pixels(client):
     assert "No file was examined" in detected.found.not_checked[0]
 
 
+def with_orientation(image, coding):
+    exif, file = Image.Exif(), io.BytesIO()
+    exif[0x0112] = 6
+    image.save(file, coding, exif=exif, lossless=True)
+    return file.getvalue()
+
+
+@pytest.mark.parametrize("coding", ["PNG", "WEBP", "JPEG", "TIFF"])
+def test_pillow_image_of_a_registered_file_with_an_orientation_is_verified(coding, client):
+    data = with_orientation(Image.open(io.BytesIO(PICTURE.data)), coding)
+    client.submit([data], key=SUBMITTER, wait=1)
+    image = Image.open(io.BytesIO(data))
+    assert client.audit(image).result == "verified"
+    assert client.detect(image).found.finding == "marked"
+
+
+@pytest.mark.parametrize("coding", ["PNG", "WEBP"])
+def test_pillow_image_of_a_copy_that_viewers_turn_upright_is_judged_like_its_file(coding, client):
+    client.submit([PICTURE.data], key=SUBMITTER, wait=1)
+    data = with_orientation(Image.open(io.BytesIO(PICTURE.data)).transpose(Image.Transpose.ROTATE_90), coding)
+    by_file, by_pixels = client.audit(data), client.audit(Image.open(io.BytesIO(data)))
+    assert by_pixels.result == by_file.result == "altered"
+    assert by_pixels.likeness.distance == by_file.likeness.distance
+
+
 @pytest.mark.parametrize(
     "given", [None, 7, [PICTURE.data], io.StringIO("text")], ids=lambda x: type(x).__name__
 )
