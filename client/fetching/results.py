@@ -19,7 +19,7 @@ WRONG_FILE: Final = "the node sent a file that does not match the registered one
 @short_repr("is_complete", "images", "registered", "missing", "failed", "path")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchedBatch:
-    """The result of `fetch`: what it saved in the folder.
+    """The result of `fetch`: what it saved in the folder. It can be used as the path of that folder.
 
     An image is identified by its file name in `images/` without the extension, or by its path in the author's
     folder.
@@ -105,6 +105,9 @@ class FetchedBatch:
 
     If the folder has none of the batch's images, all of them are counted.
     """
+
+    def __fspath__(self) -> str:
+        return str(self.path)
 
     @property
     def images(self) -> int:

@@ -40,6 +40,13 @@ def test_fetched_batch_has_labels_and_leaves_out_a_withdrawn_image(client, tmp_p
     assert labels["cluster"] == client.audit(copy / data_set.names[0]).provenance.record.cluster
 
 
+def test_result_of_fetch_is_taken_as_its_folder(client, tmp_path):
+    receipt = client.submit(produced(tmp_path / "batch"), key=SUBMITTER, wait=1)
+    fetched = client.fetch(receipt.batch, tmp_path / "copy")
+    assert len(ImageDataset(fetched)) == 4
+    assert client.audit_batch(fetched).exit_code == 0
+
+
 def test_published_folder_has_the_labels_of_its_own_table(client, tmp_path):
     folder = images(tmp_path / "own", 2)
     first, second = sorted(path.name for path in folder.iterdir())
