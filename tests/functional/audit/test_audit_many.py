@@ -18,7 +18,7 @@ from facechain.client import AsyncNodeClient, NodeClient
 from support.api_thread import ApiThread
 from support.commands import Capture, failure, output
 from support.pictures import altered, make_picture
-from support.submitting import images, submit
+from support.submitting import images, produced, submit
 
 
 @pytest.fixture
@@ -165,6 +165,20 @@ def test_programs_audit_many_as_an_iterator(faces: Path, capsys: Capture) -> Non
     assert {str(item.audit.result) for item in found[:6] if item.audit} == {"verified"}
     assert found[4].name == "image 1"
     assert "is not a hash of 64 hex digits" in str(found[6].error)
+
+
+def test_charts_are_left_out_only_in_a_produced_folder(faces: Path, tmp_path: Path) -> None:
+    batch = produced(tmp_path / "batch")
+    for folder in (batch, faces):
+        (folder / "clustering").mkdir(exist_ok=True)
+        for name in ("clusters-pca.png", "other.png"):
+            (folder / "clustering" / name).write_bytes(make_picture(9).data)
+    with NodeClient() as node:
+        names = [item.name for item in node.audit_many([batch, faces])]
+    assert f"{batch}/images/00000000.png" in names
+    assert f"{batch}/clustering/clusters-pca.png" not in names
+    assert f"{batch}/clustering/other.png" in names
+    assert f"{faces}/clustering/clusters-pca.png" in names
 
 
 def test_each_image_has_an_answer_though_blocks_arrive_meanwhile(faces, image_node):
