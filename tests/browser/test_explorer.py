@@ -13,9 +13,11 @@ from playwright.async_api import Browser, FilePayload, Page, expect
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
 from facechain.media.pixels.pixel_hashing import file_hash
+from facechain.media.portraits.options import PortraitOptions
 from support.api import Served, register, serve, write_objects
 from support.browser import browse
 from support.chain import SUBMITTER, make_stage
+from support.made_up_portraits import register_portraits
 from support.pictures import altered, make_picture, picture_batch
 
 pytestmark = [pytest.mark.browser, pytest.mark.asyncio(loop_scope="module")]
@@ -226,3 +228,16 @@ async def test_image_is_looked_up_by_hash_and_uploaded_only_on_click(browser: Br
             await page.keyboard.press("Enter")
         assert await page.locator("section.verdict").get_attribute("data-finding") == "not-found"
         assert "does not prove that a camera took this image" in await page.locator("#finding").inner_text()
+
+
+@pytest.mark.parametrize("width", [390, 1280])
+async def test_note_on_a_persons_missing_files_is_above_the_links(browser: Browser, width: int) -> None:
+    async with serve() as served, browse(browser) as (context, _):
+        (part,) = await register_portraits(served.node, [range(400, 404)], PortraitOptions(per_person=2))
+        page = await context.new_page()
+        await page.set_viewport_size({"width": width, "height": 800})
+        await page.goto(f"{served.server.url}/statement/{part.id.hex()}")
+        person = page.locator(".person").first
+        note = await person.get_by_text("listed as links").bounding_box()
+        links = await person.locator(".faces").bounding_box()
+        assert note["y"] + note["height"] <= links["y"]

@@ -14,6 +14,7 @@ import pytest
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from facechain.consensus.enums_and_permissions import Role, StageType
 from facechain.consensus.payloads import Retract
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.portraits.labels import requested_columns
 from facechain.media.portraits.options import PortraitOptions
 from support.api import serve, write_objects
@@ -70,6 +71,18 @@ async def test_each_part_shows_the_whole_data_set() -> None:
             assert commands(page) == [["facechain", "fetch", link]]
             assert "--regenerate" in page
             assert page.count(served.node.chain.tree.tip.hash.hex()[:8]) <= 1
+
+
+async def test_person_whose_portraits_are_all_removed_has_labelled_tiles() -> None:
+    async with serve() as served:
+        (part,) = await register_portraits(served.node, [range(400, 404)], PortraitOptions(per_person=2))
+        await served.node.put(SUBMITTER, Erasure(batch=part.id, record=0).payload())
+        await served.node.put(SUBMITTER, Retract(target=part.id, record=1, reason=""))
+        await served.node.seal()
+        _, removed, missing = (await served.page(f"/statement/{part.id.hex()}")).split('<div class="person">')
+        assert re.findall(r'class="face absent [^>]*: (\w+)"', removed) == ["erased", "withdrawn"]
+        assert "listed as links" not in removed
+        assert "listed as links" in missing
 
 
 @pytest.mark.parametrize("options", [FOUR, PortraitOptions.parse(["age=20-29,70+"])])
