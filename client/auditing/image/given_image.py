@@ -101,8 +101,16 @@ def _as_png(image: PillowImage) -> bytes:
         if pixels.mode not in _PNG_MODES:
             pixels = pixels.convert("RGBA" if pixels.has_transparency_data else "RGB")
         pixels.save(file, "PNG", compress_level=1, icc_profile=None, exif=exif)
-    except (OSError, ValueError, SystemError) as error:
-        raise UsageError(f"the Pillow image cannot be read: {error}") from error
+    except (
+        OSError,
+        ValueError,
+        SystemError,
+        AssertionError,
+    ) as error:  # Pillow asserts that the file is open
+        raise UsageError(
+            f"the Pillow image cannot be read: {str(error) or 'its file is closed'}",
+            advice="pass the image while its file is open, call its load() before closing the file, or pass the path",
+        ) from error
     return file.getvalue()
 
 

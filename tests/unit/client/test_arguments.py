@@ -73,6 +73,17 @@ def test_pillow_image_of_a_copy_that_viewers_turn_upright_is_judged_like_its_fil
     assert by_pixels.likeness.distance == by_file.likeness.distance
 
 
+@pytest.mark.parametrize("coding", ["PNG", "JPEG"])
+def test_pillow_image_must_be_loaded_before_its_file_is_closed(coding, client, tmp_path):
+    Image.open(io.BytesIO(PICTURE.data)).save(path := tmp_path / "face", coding)
+    with Image.open(path) as unread, Image.open(path) as loaded:
+        loaded.load()
+    for check in (client.audit, client.detect):
+        with pytest.raises(UsageError, match=r"its file is closed.*load\(\)"):
+            check(unread)
+    assert client.audit(loaded).result == "not-found"
+
+
 @pytest.mark.parametrize(
     "given", [None, 7, [PICTURE.data], io.StringIO("text")], ids=lambda x: type(x).__name__
 )
