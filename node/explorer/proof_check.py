@@ -15,11 +15,13 @@ from facechain.consensus.audit.judgement import TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import MAGIC, Evidence
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.image_records import Record
+from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.revocation_status import reasons_view
+from facechain.node.proofs.left_out_images import LeftOut
 
 from .audit_result import Upload
-from .revocation_status import current_reasons, is_out_of_date
+from .revocation_status import ImageStatuses, current_reasons, is_out_of_date
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)
 WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
@@ -63,6 +65,7 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
     has_changed = is_out_of_date(judgement.result, current)
     return {
         "has_changed": has_changed,
+        "is_erased": judgement.result is not Result.FAILED and _is_erased(snapshot, evidence, record),
         "verdict": judgement.result.value,
         "is_other_picture": failure is not None and failure.name in WRONG_IMAGE_CHECKS,
         "is_other_network": failure is not None and evidence.genesis != snapshot.genesis.encode(),
@@ -77,6 +80,14 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
         "claimed_as": "" if claim.provenance is None else claim.provenance.claimed_as,
         "author": None if claim.provenance is None else claim.provenance.author.hex(),
     }
+
+
+def _is_erased(snapshot: ChainSnapshot, evidence: Evidence, record: Record) -> bool:
+    """Return whether the page of the proof's image calls its file erased. No proof of an image shows an erasure."""
+    left_out = ImageStatuses(snapshot).why_left_out(evidence.batch.statement.id, evidence.record.index)
+    if left_out is not None:
+        return left_out is LeftOut.ERASED
+    return snapshot.files.state(snapshot.chain, record.file_hash) is FileState.ERASED
 
 
 def _subject(record: Record, upload: Upload | None) -> Subject:

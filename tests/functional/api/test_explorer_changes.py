@@ -38,6 +38,25 @@ async def test_old_proof_of_an_image_is_called_out_of_date(change):
         assert "Do not use the image" in page
 
 
+async def test_proof_of_an_erased_image_stays_valid_and_names_the_erasure():
+    async with serve() as served:
+        made = await register(served.node)
+        erased, kept = [
+            await served.get_bytes(f"/v1/evidence/{picture.pixel_hash.hex()}?version=2")
+            for picture in made.pictures[:2]
+        ]
+        await served.node.put(SUBMITTER, Erasure(batch=made.batch.id, record=0).payload())
+        await served.node.seal()
+        page = await uploaded(served, erased)
+        assert "The proof is valid</h2>" in page
+        assert "The image file has been erased" in page
+        assert "not on this node" not in page
+        assert "erased" not in await uploaded(served, kept)
+        assert "The image file has been erased" in await served.page(
+            f"/image/{made.pictures[0].pixel_hash.hex()}"
+        )
+
+
 async def test_erasure_is_called_an_erasure():
     async with serve() as served:
         batch = (await register(served.node)).batch.id
