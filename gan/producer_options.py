@@ -203,7 +203,6 @@ def producer_setup(
     from facechain.media.dataset.seed_store import SeedStore
     from facechain.media.files.file_origin import real_faces_reason
 
-    store = ImageStore(store_url or str(data_dir.root / STORE_FOLDER))
     source = origin.open(
         is_model_registered=batch.model_statement is not None,
         begun_with=begun_with,
@@ -215,6 +214,10 @@ def producer_setup(
             real_faces_reason(source.real_faces),
             advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
         )
+    store = ImageStore(
+        store_url or str(data_dir.root / STORE_FOLDER),
+        is_private=batch.private or batch.encrypt or bool(source.real_faces),
+    )
     source = replace(source, stages=rename(source.stages, is_model_chosen=source.model is not None))
     return ProducerSetup(
         source=source,

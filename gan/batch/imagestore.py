@@ -13,8 +13,10 @@ import hashlib
 import os
 import re
 import secrets
+import stat
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
@@ -25,7 +27,8 @@ from facechain.gan.errors import ImageStoreError, MissingPackageError
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file
 from facechain.system.files.s3_errors import S3Error, S3Trouble
 from facechain.system.files.s3_folders import S3Client, S3Path
-from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.files.synced import closed_mode, make_folders, sync_files
+from facechain.system.files.temporary import temporary_file
 from facechain.system.install_advice import install_advice
 
 HASH_BYTES = 32
@@ -36,6 +39,8 @@ BUCKETS: Final = frozenset({"abfs", "abfss", "az", "gcs", "gs", "oci", "oss", "s
 """The fsspec protocols of object stores. These have no folders, and write each object atomically."""
 OTHER_STORE: Final = "use --store to keep the copies in another folder or in a bucket"
 
+_FILE_MODE: Final = 0o666
+"""The permissions of a local file, less the umask."""
 _PASSWORD: Final = re.compile(r"//[^/:@]*:(.*?)@(?=[^@]*?(?:::|$))")
 """Finds the password in a URL, even one with a slash that was not percent-encoded, as secret keys of S3 have."""
 
@@ -45,11 +50,14 @@ class ImageStore:
 
     Args:
         url: local path, or any URL that fsspec has a file system for.
+        is_private: close the files that this object adds to a local store to other users. The folders stay open,
+            because public batches may share them.
     """
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, *, is_private: bool = False) -> None:
         import fsspec
 
+        self._is_private = is_private
         self.url, self._shown = url, without_secrets(url)
         try:
             filesystem, root = fsspec.core.url_to_fs(url)
@@ -137,14 +145,28 @@ class ImageStore:
             if self._has_buckets:  # asking whether the object exists would take longer than sending it
                 self._files.pipe_file(final, data)
             elif self._holds(final, data):
-                return name
+                if self._is_local and not self._is_private:
+                    self._reopen(Path(final))
             elif self._is_local:
-                _write_local(final, data)
+                _write_local(final, data, closed_mode(self._usual_mode) if self._is_private else _FILE_MODE)
             else:
                 self._put_file(final, data)
         except Exception as error:  # see `check`
             raise self._write_error(error) from error
         return name
+
+    @cached_property
+    def _usual_mode(self) -> int:
+        """The permissions of a new file in a local store. Reading the umask would change it for other threads."""
+        make_folders(Path(self._root))
+        with temporary_file(self._root, mode=_FILE_MODE) as (_, descriptor):
+            return stat.S_IMODE(os.fstat(descriptor).st_mode)
+
+    def _reopen(self, file: Path) -> None:
+        """Give the usual permissions to a file of a public batch, if a private batch stored it first."""
+        with contextlib.suppress(OSError):  # it may be another user's
+            if stat.S_IMODE(file.stat().st_mode) == closed_mode(self._usual_mode):
+                file.chmod(self._usual_mode)
 
     def put_all(self, files: Iterable[bytes]) -> None:
         """Store each of `files` as `put` does, and sync them as a group. A bucket gets several at a time."""
@@ -289,11 +311,11 @@ def _may_allow_writing(error: Exception) -> bool:
     return isinstance(error, OSError)
 
 
-def _write_local(final: str, data: bytes) -> None:
+def _write_local(final: str, data: bytes, mode: int) -> None:
     """Write `data` atomically to the local path `final`. This takes half as long as writing through fsspec."""
     try:
-        write_file(final, data, durability=Durability.NONE)
+        write_file(final, data, mode=mode, durability=Durability.NONE)
     except FileNotFoundError:  # the first object of its folder
         make_folders(Path(final).parent.parent)
         os.makedirs(os.path.dirname(final), exist_ok=True)
-        write_file(final, data, durability=Durability.NONE)
+        write_file(final, data, mode=mode, durability=Durability.NONE)

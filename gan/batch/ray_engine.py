@@ -271,5 +271,6 @@ def _encode_part(
 ) -> EncodedImages:
     encoded = encode_images([int(index) for index in indices], images, encoding=encoding)
     if work.store_url is not None:
-        ImageStore(work.store_url).put_all(encoded.files)
+        is_private = isinstance(work, BatchDescription) and not work.options.public
+        ImageStore(work.store_url, is_private=is_private).put_all(encoded.files)
     return encoded

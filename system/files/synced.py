@@ -48,9 +48,13 @@ def close_to_others(folder: Path) -> None:
     without permissions, or a folder that belongs to someone else, is left as it is.
     """
     with suppress(OSError):
-        mode = stat.S_IMODE(folder.stat().st_mode)
-        is_shared_with_group = (mode & stat.S_IRWXG) >> 3 & ~mode
-        folder.chmod(mode & ~stat.S_IRWXO & ~(0 if is_shared_with_group else stat.S_IRWXG))
+        folder.chmod(closed_mode(stat.S_IMODE(folder.stat().st_mode)))
+
+
+def closed_mode(mode: int) -> int:
+    """Return the permissions that the rule of `close_to_others` leaves of `mode`."""
+    is_shared_with_group = (mode & stat.S_IRWXG) >> 3 & ~mode
+    return mode & ~stat.S_IRWXO & ~(0 if is_shared_with_group else stat.S_IRWXG)
 
 
 def make_private_folder(path: Path) -> None:

@@ -2,6 +2,8 @@
 
 import io
 import json
+import os
+import stat
 from pathlib import Path
 
 import pytest
@@ -23,6 +25,13 @@ RANDOM_SEED = "5f1c0e9a7b3d48e2a6c4f0918d27b5e3c8a1d6f4027e9b35d1c7a84f6e20b9d3"
 def own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
+
+
+@pytest.fixture
+def usual_umask():
+    earlier = os.umask(0o022)
+    yield
+    os.umask(earlier)
 
 
 def files_of(folder):
@@ -69,6 +78,25 @@ def test_private_seed_is_saved_and_guarded_for_the_function_and_the_command(caps
     assert "a private batch has this seed" in capsys.readouterr().err
     assert not Path("public").exists()
     assert produce("other", count=2, seed=RANDOM_SEED).count == 2
+
+
+@pytest.mark.usefixtures("usual_umask")
+@pytest.mark.parametrize(
+    "options", ["--count 2 --private", "--count 2 --encrypt", "--images crops --model ours --disclose crops"]
+)
+def test_a_store_shows_other_users_only_the_public_copies(options):
+    def modes(batch):
+        contents = set(files_of(Path(batch, "images")).values())
+        copies = (Path("store", name) for name, data in files_of("store").items() if data in contents)
+        return {stat.S_IMODE(copy.stat().st_mode) for copy in copies}
+
+    write_tree("crops", {"1.png": OriginLabel.REAL_FACES.written_into(image(1))})
+    command = "produce --no-submit --store store --out"
+    assert run(f"{command} closed {options}".split()) == 0
+    assert run(f"{command} open --count 2".split()) == 0
+    assert modes("closed") == {0o600}
+    assert modes("open") == {0o644}
+    assert all(folder.stat().st_mode & stat.S_IXOTH for folder in (Path("store"), *Path("store").iterdir()))
 
 
 def test_interrupted_call_continues_with_its_seed():

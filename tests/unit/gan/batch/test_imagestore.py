@@ -1,4 +1,6 @@
 import hashlib
+import os
+import stat
 import threading
 from pathlib import Path
 from typing import ClassVar
@@ -19,6 +21,23 @@ def test_objects_lie_under_their_hash(tmp_path: Path) -> None:
     assert (tmp_path / "store" / name.hex()[:2] / name.hex()).read_bytes() == b"face"
     assert store.get(name) == b"face"
     assert store.put(b"face") == name
+    assert len(list((tmp_path / "store").rglob("*"))) == 2
+
+
+@pytest.mark.parametrize(
+    "umask, closed", [(0o022, 0o600), (0o000, 0o600), (0o002, 0o660), (0o007, 0o660), (0o027, 0o640)]
+)
+def test_a_private_copy_is_closed_until_a_public_batch_has_it(tmp_path, request, umask, closed):
+    earlier = os.umask(umask)
+    request.addfinalizer(lambda: os.umask(earlier))
+    public, private = (ImageStore(str(tmp_path / "store"), is_private=choice) for choice in (False, True))
+
+    def mode_after(store):
+        return stat.S_IMODE(Path(store.path(store.put(b"face"))).stat().st_mode)
+
+    assert mode_after(private) == closed
+    assert mode_after(public) == 0o666 & ~umask
+    assert mode_after(private) == 0o666 & ~umask
     assert len(list((tmp_path / "store").rglob("*"))) == 2
 
 

@@ -1,6 +1,7 @@
 """`produce` with each source and a release filter that rejects something, in one process and on Ray's engine."""
 
 import json
+import stat
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -160,6 +161,11 @@ def test_a_ray_worker_hands_its_images_to_the_store_together(monkeypatch):
     options = ("--count", "4", "--workers", "1", "--out", "ray")
     assert run([*BATCH, "--generator", "g.onnx", *RAY, *options]) == 0
     assert calls == [4]
+
+
+def test_a_ray_worker_closes_its_private_copies_to_other_users():
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--private", "--store", "store", "--out", "ray"]) == 0
+    assert {copy.stat().st_mode & stat.S_IRWXO for copy in Path("store").glob("*/*")} == {0}
 
 
 def test_a_worker_that_cannot_write_to_the_store_generates_nothing(monkeypatch, capsys):
