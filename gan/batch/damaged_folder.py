@@ -157,7 +157,8 @@ class DamagedFolder:
     def in_own_encoding(self, building: Path, encoded: EncodedImages) -> EncodedImages:
         """Rewrite the images in `building` in the standard encoding, if what is left of this batch differs from them.
 
-        Return their hashes. `repairing` then decides whether it is the same batch.
+        That also drops the label of real faces. Return their hashes. `repairing` then decides whether it is the
+        same batch.
         """
         names = [Path(IMAGES, image_name(index)) for index in encoded.indices]
         if self.manifest_hash is not None:

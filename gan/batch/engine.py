@@ -134,7 +134,7 @@ class LocalEngine:
 
 
 class MarkingEngine:
-    """Wraps another `Engine` and adds signed provenance metadata to each PNG file.
+    """Wraps another `Engine` and adds provenance metadata, such as a signed manifest, to each PNG file.
 
     The wrapped engine renders. The pool `calls` encodes. Signing happens in this process, so workers never get the key.
     """

@@ -50,6 +50,7 @@ from facechain.gan.provenance_records import (
 from facechain.media.dataset.layout import CLUSTERING_FOLDER, IMAGES, MEDOIDS_FILE
 from facechain.media.errors import MarkError
 from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.media.watermark.interface import BuiltInWatermarks, Watermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
@@ -206,6 +207,10 @@ class BatchJob:
         return self.loaded if isinstance(self.loaded, ImageFolder) else None
 
     @property
+    def has_real_faces(self) -> bool:
+        return self.declared is not None and bool(self.declared.real_faces)
+
+    @property
     def encoding(self) -> PngEncoding:
         return PngEncoding.for_new_files(are_portraits=self.options.portraits is not None)
 
@@ -217,7 +222,7 @@ class BatchJob:
         The candidate images are saved in `run`, so that a resumed run does not generate them again.
         """
         self._check(out, is_new=damaged is None)
-        engine = self._open_engine()
+        engine = self._open_engine(stores=damaged is None)
         with ExitStack() as stack:
             # A folder of images is read again, because it may have changed.
             if run is None or self.declared is not None:
@@ -226,7 +231,7 @@ class BatchJob:
                 spool, log = stack.enter_context(run.candidate_files())
             building = building_folder(out) if damaged is None else damaged.repairing(self.settings.store)
             folder = stack.enter_context(building)
-            if not self.options.public:
+            if self.has_real_faces or not self.options.public:
                 close_to_others(folder)
             batch = self._steps(folder, engine, spool, log, damaged)
             if run is not None:
@@ -260,7 +265,7 @@ class BatchJob:
             encoded = self._encode_and_store(folder, engine, selection)
         else:
             self._store(folder, cast("LocalEngine", engine), selection)
-        if damaged is not None and self.encoding is not PngEncoding.STANDARD:
+        if damaged is not None and (self.has_real_faces or self.encoding is not PngEncoding.STANDARD):
             encoded = damaged.in_own_encoding(folder, encoded)
         return self._write_records(folder, selection, self._wait_for(clusters), encoded)
 
@@ -287,17 +292,23 @@ class BatchJob:
         clustering.check_count(count)
         self.options = replace(self.options, clustering=clustering)
 
-    def _open_engine(self) -> Engine:
-        store = self.settings.store
+    def _open_engine(self, *, stores: bool) -> Engine:
+        store = self.settings.store if stores else None
         engine = self.engine or LocalEngine(
             open_renderer(self.loaded, self.options, device=self.device, workers=None),
             release_filter=self.release_filter,
             store=store,
             calls=self.calls,
         )
-        if self.mark is None:
+        mark = self._mark_real_face if self.has_real_faces else self.mark
+        if mark is None:
             return engine
-        return MarkingEngine(engine, mark=self.mark, store=store, calls=self.calls)
+        return MarkingEngine(engine, mark=mark, store=store, calls=self.calls)
+
+    def _mark_real_face(self, file: bytes) -> bytes:
+        """Restore the label that encoding dropped. It comes before any signature, which covers it."""
+        labelled = OriginLabel.REAL_FACES.written_into(file)
+        return labelled if self.mark is None else self.mark(labelled)
 
     def _generate(
         self, folder: Path, engine: Engine, spool: ImageSpool, log: IO[bytes] | None
@@ -506,7 +517,7 @@ class BatchJob:
             clustering=find_label(stages, StageType.CLUSTERING),
             filter=find_label(stages, StageType.FILTER),
             store=None if self.settings.store is None else _shareable(self.settings.store.url),
-            has_real_faces=self.declared is not None and bool(self.declared.real_faces),
+            has_real_faces=self.has_real_faces,
         )
 
 

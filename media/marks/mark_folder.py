@@ -42,7 +42,7 @@ from facechain.media.watermark.registration_code import (
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.file_names import ORIGIN_FILE
 from facechain.system.files.file_sources import read_path
-from facechain.system.files.synced import make_folders
+from facechain.system.files.synced import make_folders, make_private_folder
 
 from .marker import Marker
 from .origin_label import OriginLabel, read_origin_label
@@ -118,10 +118,16 @@ def mark_files(
     ) as images:
         origins, verdicts = origin_of_each(images), list(_verdicts_on(images))
         disclosed = read_disclosures(disclose)
-        if Disclosure.CROPS not in disclosed:
-            _refuse_crops(images, origins)
+        crops = _find_crops(images, origins)
+        if crops and Disclosure.CROPS not in disclosed:
+            raise CropsRefusedError(
+                f"nothing was marked, because {real_faces_reason(crops)}",
+                advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
+            )
         if Disclosure.UNFILTERED not in disclosed:
             _refuse_unfiltered(images, verdicts)
+        if crops:
+            make_private_folder(Path(out))
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
         for number, (image, origin, verdict) in enumerate(zip(images, origins, verdicts, strict=True), 1):
@@ -136,17 +142,14 @@ def mark_files(
     return MarkReport(files=tuple(files), failed=tuple(failed))
 
 
-def _refuse_crops(images: Sequence[FoundImage], origins: Sequence[FileOrigin]) -> None:
+def _find_crops(images: Sequence[FoundImage], origins: Sequence[FileOrigin]) -> list[str]:
+    """Name the folders, or else the images, that came from `facechain crop`."""
     names = list(FileOrigin.of_all(origins).real_faces)
     for image in () if names else images:
         with suppress(ReportedError):  # marking reports a file that cannot be read
             if read_origin_label(image.read()) is OriginLabel.REAL_FACES:
                 names.append(image.name)
-    if names:
-        raise CropsRefusedError(
-            f"nothing was marked, because {real_faces_reason(names)}",
-            advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
-        )
+    return names
 
 
 def _verdicts_on(images: Sequence[FoundImage]) -> Iterator[GeneratorVerdict]:

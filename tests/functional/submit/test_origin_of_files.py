@@ -2,7 +2,9 @@
 
 import io
 import json
+import os
 import shutil
+import stat
 from pathlib import Path
 
 import numpy as np
@@ -15,7 +17,8 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.gan.privacy.pair_sheet import write_pair_sheet
 from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.dataset.layout import MEDOIDS_FILE
-from facechain.media.marks.origin_label import OriginLabel
+from facechain.media.marks.origin_label import OriginLabel, read_origin_label
+from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.system.files.file_names import ORIGIN_FILE
 from support.chain import SUBMITTER
 from support.commands import output
@@ -129,6 +132,42 @@ def test_a_copy_is_recognised_by_its_label_also_after_marking(options, typed, ca
     typed(*COMMANDS["mark"]("ours"), "--yes", code=5)
     typed(*COMMANDS["mark"]("ours"), *options, *DISCLOSE)
     assert "show real people" in " ".join(typed(*COMMANDS["submit"]("marked"), "--private", code=5).split())
+
+
+@pytest.mark.parametrize("options", [(), ("--mark",)])
+def test_a_copy_of_a_produced_crop_is_recognised_by_its_label(options, typed, capsys):
+    crop = crops()
+    output(capsys, "certificate", "new", "Example Lab")
+    typed(*COMMANDS["produce only"]("ours"), *options, *DISCLOSE)
+    (copy,) = Path(shutil.copytree("batch/images", "copy")).iterdir()
+    assert decode_image(copy.read_bytes()) == decode_image(crop.read_bytes())
+    assert "show real people" in " ".join(typed(*COMMANDS["submit"]("copy"), code=5).split())
+    typed(*COMMANDS["submit"]("batch"), *DISCLOSE)
+    typed("audit", str(copy))
+    typed("audit", "batch")
+
+
+def test_other_produced_images_get_no_label(typed):
+    honest()
+    typed(*COMMANDS["produce only"]("ours"))
+    assert read_origin_label(Path("batch/images/00000000.png").read_bytes()) is None
+
+
+def labelled_copy():
+    write_tree("ours", {"1.png": OriginLabel.REAL_FACES.written_into(image(1))})
+
+
+@pytest.mark.parametrize("way, out", [("produce only", "batch"), ("mark", "marked")])
+@pytest.mark.parametrize("origin, mode", [(crops, 0o700), (labelled_copy, 0o700), (honest, 0o755)])
+def test_only_a_folder_of_real_faces_is_closed_to_others(way, out, origin, mode, *, typed, capsys):
+    origin()
+    output(capsys, "certificate", "new", "Example Lab")
+    earlier = os.umask(0o022)
+    try:
+        typed(*COMMANDS[way]("ours"), *DISCLOSE)
+    finally:
+        os.umask(earlier)
+    assert stat.S_IMODE(Path(out).stat().st_mode) == mode
 
 
 def test_a_copy_of_an_anonymised_photograph_is_treated_like_its_original(typed, capsys):

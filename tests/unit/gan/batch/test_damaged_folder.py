@@ -10,10 +10,13 @@ from facechain.cli.main import run
 from facechain.client.batch.batch_reader import read_batch
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.png_encoding import PngEncoding
 from support.cluster_charts import skip_charts
 from support.commands import joined, output
 from support.emptied_folders import contents, empty_unsynced
+from support.folder_trees import image as make_image
+from support.folder_trees import write_tree
 from support.onnx_generators import write_portraits
 
 GENERATOR = ("--generator", "p.onnx", "--count", "6", "--out", "batch")
@@ -63,6 +66,20 @@ def test_portraits_in_the_standard_encoding_are_repaired_to_the_same_files(
     image.write_bytes(whole[image][:-20])
     output(capsys, *COMMAND, "--seed", "7")
     assert contents(BATCH) == whole
+
+
+@pytest.mark.parametrize("has_labels", [True, False])
+def test_crops_are_repaired_with_or_without_their_label(capsys, monkeypatch, has_labels):
+    write_tree("crops", {f"{n}.png": OriginLabel.REAL_FACES.written_into(make_image(n)) for n in range(3)})
+    command = ("produce", "--no-submit", "--images=crops", "--model=m", "--disclose=crops", "--out=batch")
+    with monkeypatch.context() as earlier_release:
+        if not has_labels:
+            earlier_release.setattr(OriginLabel, "written_into", lambda _, data: data)
+        output(capsys, *command)
+    whole = contents(BATCH), contents(STORE)
+    empty_unsynced(BATCH, keeps_description=True)
+    output(capsys, *command)
+    assert (contents(BATCH), contents(STORE)) == whole
 
 
 def test_run_length_portraits_are_recognised_without_the_batch_file(capsys):
