@@ -23,7 +23,7 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.existing_images.image_folder import ImageFolder
 from facechain.gan.faces.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
 from facechain.gan.faces.generation import AnyGenerator, Renderer, default_micro_batch, draws_portraits
-from facechain.gan.faces.lineage import is_private, trained_sets, verdict_on
+from facechain.gan.faces.lineage import is_private, start_digests, trained_sets, verdict_on
 from facechain.gan.faces.load_generator import (
     find_built_in,
     records_naming,
@@ -160,6 +160,7 @@ class BatchSource:
             recognition=recognition,
             training_run=self._training_run(),
             is_fine_tuned=self.generator is not None and any(start_of(self.generator).values()),
+            start_digests=frozenset() if self.generator is None else start_digests(self.generator),
             rules=LATEST_RULES if self.generator is None else rules_of_generator(self.generator),
             trained_sets=self._trained_sets(),
         )

@@ -40,7 +40,8 @@ class Coverage:
         "cannot tell whether the reference set is the training data, because the model's training run "
         "is not available"
     )
-    is_fine_tuned: bool = False
+    lacks_start: bool = False
+    """Whether the model is fine-tuned, and the reference may lack data that its starting weights had learned."""
 
     @property
     def warnings(self) -> list[str]:
@@ -51,7 +52,7 @@ class Coverage:
 
         They include no counts, because a count could reveal something about a single image.
         """
-        has_gap = self.is_fine_tuned and self.reference is FilterReference.ALL
+        has_gap = self.lacks_start and self.reference is FilterReference.ALL
         return {REFERENCE: self.reference.value} | ({REFERENCE_LACKS: START_DATA} if has_gap else {})
 
 
@@ -64,7 +65,7 @@ def write_training_list(run: Path, training: FaceSet) -> None:
     write_file(run / LIST_FILE, _FORMAT + sha256(bytes(rows)) + rows, mode=0o600)
 
 
-def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine_tuned: bool) -> Coverage:
+def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_start: bool) -> Coverage:
     """Work out how much of the generator's training data the reference faces include.
 
     The faces are compared with the list of training images in the folder `run`. Without such a list, only the
@@ -72,8 +73,8 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine
     """
     digests = {digest, None if run is None else plain_digest(run)} - {None}
     text = "the reference set includes all of the training data"
-    text += f" of this run; {START_DATA} is not covered" if is_fine_tuned else ""
-    complete = Coverage(reference=FilterReference.ALL, text=text, is_fine_tuned=is_fine_tuned)
+    text += f" of this run; {START_DATA} is not covered" if lacks_start else ""
+    complete = Coverage(reference=FilterReference.ALL, text=text, lacks_start=lacks_start)
     if digests & {faces.digest, faces.former_digest}:
         return complete
     rows = [] if run is None else _read_list(run)
@@ -100,8 +101,7 @@ def holds_all_of(faces: FaceSet, trained: TrainedSet) -> bool:
     """Return whether `faces` are known to include every image of `trained` that was learned."""
     run = Path(trained.run) if trained.run and plain_digest(Path(trained.run)) == trained.digest else None
     return (
-        coverage_of(faces, run=run, digest=trained.digest, is_fine_tuned=False).reference
-        is FilterReference.ALL
+        coverage_of(faces, run=run, digest=trained.digest, lacks_start=False).reference is FilterReference.ALL
     )
 
 

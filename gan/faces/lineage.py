@@ -6,15 +6,17 @@ differential privacy, apart from what its starting weights had learned.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from facechain.gan.data.data_record import DataRecord, TrainedSet, plain_digest, read_data_record
 from facechain.gan.data.reading_rules import recorded_rules
 from facechain.gan.json_files import read_document
-from facechain.gan.provenance_records import training_record
+from facechain.gan.provenance_records import read_stages, training_record
 from facechain.media.built_in_generators import built_in_generator
+from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, has_unknown_start
 from facechain.system.errors import ExplainedError
 
@@ -50,6 +52,33 @@ def trained_sets(loaded: AnyGenerator) -> tuple[TrainedSet, ...]:
     if record is not None and record.inherited is not None:
         return (*own, *record.inherited)
     return (*own, TrainedSet()) if has_unknown_start(start_of(loaded)) else own
+
+
+def start_digests(loaded: AnyGenerator) -> frozenset[str]:
+    """Return the digests of all data that a generator's starting weights had learned, or none if any is unknown.
+
+    `trained_sets` leaves out built-in, private and other programs' generators. So the start of each run is sought
+    among the generators of the runs that it does list.
+    """
+    own_run, sets = str(run_folder(loaded.path)), trained_sets(loaded)
+    earlier = [each for each in sets if each.run != own_run]
+    if not all(each.run and each.digest for each in earlier):
+        return frozenset()
+    starts, found = _start_hashes(start_of(loaded)), set[str]()
+    try:
+        for run in {Path(each.run) for each in earlier if each.run}:
+            if (training := training_record(read_stages(run / STAGE_FILE))) is None:
+                return frozenset()
+            starts |= _start_hashes(dict(training.details))
+            files = (*run.glob(SAFETENSORS_FILE), *run.glob(f"checkpoints/*/{SAFETENSORS_FILE}"))
+            found.update(file_digest(file).hex() for file in files)
+    except OSError, ExplainedError:
+        return frozenset()
+    return frozenset(each.digest for each in earlier if each.digest) if starts <= found else frozenset()
+
+
+def _start_hashes(training: Mapping[str, str]) -> set[str]:
+    return set((training.get("start_parts") or training.get("start_sha256", "")).split())
 
 
 def verdict_on(

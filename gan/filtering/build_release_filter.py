@@ -6,6 +6,7 @@ The same data set always gives the same filter, so that all worker processes mak
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
@@ -107,6 +108,8 @@ class ReferenceFaces:
     training_run: Path | None = field(default=None, compare=False)
     """The folder of the generator's training run, which may list its images."""
     is_fine_tuned: bool = field(default=False, compare=False)
+    start_digests: frozenset[str] = field(default=frozenset(), compare=False)
+    """The digests of all data sets that a fine-tuned model's starting weights had learned. Empty if any is unknown."""
     rules: ReadingRules = field(default=ReadingRules.FIRST, compare=False)
     """The rules by which the faces are read. The filter's digest covers their effect."""
     is_for_celeba_32: bool = field(default=False, compare=False)
@@ -142,7 +145,12 @@ class ReferenceFaces:
             if own.warnings
             else f"the reference set has the data of this run and of {counted(len(self.also), 'earlier run')}"
         )
-        return CombinedFilter(parts, replace(own, text=text))
+        lacks_start = self._lacks_start({digest for part in parts for digest in part.held_sets})
+        return CombinedFilter(parts, replace(own, text=text, lacks_start=lacks_start))
+
+    def _lacks_start(self, held: AbstractSet[str]) -> bool:
+        """Return whether the starting weights may have learned other data than the sets with the digests `held`."""
+        return self.is_fine_tuned and not (self.start_digests and self.start_digests <= held)
 
     def _open_alone(
         self, on_image: Callable[[int], object] | None, on_progress: Progress
@@ -235,11 +243,14 @@ class ReferenceFaces:
         release_filter.samples = [sample_of(view.images) for view in views]
         if self.version >= INNER_FACE_VERSION:
             release_filter.hashed_samples = [sample_by_hash(view.images) for view in views]
-        release_filter.coverage = coverage_of(
-            faces, run=self.training_run, digest=self.training_digest, is_fine_tuned=self.is_fine_tuned
-        )
         release_filter.held_sets = frozenset(
             each.digest for each in self.trained_sets if each.digest and holds_all_of(faces, each)
+        )
+        release_filter.coverage = coverage_of(
+            faces,
+            run=self.training_run,
+            digest=self.training_digest,
+            lacks_start=self._lacks_start(release_filter.held_sets),
         )
         release_filter.warnings += release_filter.coverage.warnings
 
@@ -263,7 +274,7 @@ class ReferenceFaces:
         saved: dict[str, Any] = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
         for name in ("training_run", "is_fine_tuned", "trained_sets", "is_default", "private_run"):
             del saved[name]  # no decision of a worker or a stopped run depends on them
-        del saved["also"], saved["is_inherited"]
+        del saved["start_digests"], saved["also"], saved["is_inherited"]
         if self.also or self.is_inherited:
             saved |= {"also": [each.to_json() for each in self.also], "is_inherited": self.is_inherited}
         if saved.pop("rules") is not ReadingRules.FIRST:

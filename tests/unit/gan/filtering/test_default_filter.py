@@ -11,6 +11,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client.submitting.gate.training_faces import unfiltered_refusal
+from facechain.consensus.audit.privacy_claims import REFERENCE_LACKS, START_DATA
 from facechain.gan.batch.source import BatchSource
 from facechain.gan.batch.unfinished_run import stopped_description, stopped_generator
 from facechain.gan.data.data_record import RECORD_FILE, plain_digest
@@ -100,6 +101,45 @@ def test_the_default_has_the_data_of_each_run_without_privacy(runs, generator, r
     assert source.verdict(release_filter).unfiltered_data == ()
     on_a_worker = ReferenceFaces.from_json(reference.to_json()).open_filter()
     assert on_a_worker.reference_digest == release_filter.reference_digest
+
+
+def filter_details(batch):
+    (stage,) = (stage for stage in batch["stages"] if stage["stage_type"] == "filter")
+    return dict(stage["details"])
+
+
+@pytest.mark.parametrize("names, has_gap", [((), False), (("first", "second"), False), (("second",), True)])
+def test_the_starting_data_is_reported_as_missing_only_if_it_is(runs, capsys, names, has_gap):
+    for name in names:
+        shutil.copytree(runs / f"{name}-faces", f"faces/{name}")
+    details = filter_details(
+        produce("--generator", runs / "second", *(["--reference=faces"] if names else []))
+    )
+    assert details["reference"] == "all of the training data"
+    assert (REFERENCE_LACKS in details) == has_gap
+    assert (START_DATA in " ".join(capsys.readouterr().err.split())) == has_gap
+
+
+@pytest.mark.parametrize(
+    "start, has_gap",
+    [
+        ("second", False),
+        ("private", True),
+        ("loose.safetensors", True),
+        pytest.param("celeba-32", True, marks=pytest.mark.slow),
+    ],
+)
+def test_the_default_covers_the_start_only_if_it_has_every_ancestors_data(runs, start, has_gap):
+    shutil.copy(runs / "first/generator.safetensors", "loose.safetensors")
+    preset = ["--images=64"] if start == "celeba-32" else ["--preset=tiny", "--images=8"]
+    start = runs / start / "generator.safetensors" if (runs / start).is_dir() else start
+    for seed, name in enumerate(("parent", "child"), 5):
+        data = write_folder(made_faces(people=24, per_person=1, seed=seed), Path(f"{name}-faces"))
+        assert run(["train", f"--data={data}", f"--out={name}", f"--from={start}", *preset]) == 0
+        assert (
+            REFERENCE_LACKS in filter_details(produce("--generator", name, out=f"{name}-batch"))
+        ) == has_gap
+        start = f"{name}/generator.safetensors"
 
 
 def test_a_batch_registers_nothing_that_the_filter_measured(runs):

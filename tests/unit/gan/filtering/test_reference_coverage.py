@@ -29,8 +29,8 @@ def trained(tmp_path):
     return faces
 
 
-def recorded(faces, run, digest=None, *, is_fine_tuned=False):
-    return coverage_of(faces, run=run, digest=digest, is_fine_tuned=is_fine_tuned).facts()
+def recorded(faces, run, digest=None, *, lacks_start=False):
+    return coverage_of(faces, run=run, digest=digest, lacks_start=lacks_start).facts()
 
 
 @pytest.mark.parametrize("name, resolution", [("renamed-{}.png", 6), ("{}.bmp", 8)])
@@ -52,7 +52,7 @@ def test_short_or_missing_list_confirms_only_the_unchanged_data_set(tmp_path, tr
     assert recorded(trained, run, "salted") == {"reference": "unknown"}
     (run / "dataset.json").write_text(f'{{"digest": "{trained.digest}"}}')
     assert recorded(trained, run, "salted") == {"reference": ALL}
-    assert "started from" in recorded(trained, run, is_fine_tuned=True)["reference_does_not_cover"]
+    assert "started from" in recorded(trained, run, lacks_start=True)["reference_does_not_cover"]
 
 
 def calibrate(count, each, rate, share):
