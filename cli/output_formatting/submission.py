@@ -25,6 +25,7 @@ _LOCAL_LINK: Final = (
     "the link works on this machine only, until the node's public_url is set to a public address"
 )
 _NOTHING_LEFT: Final = "no images are left, so nobody can fetch this batch"
+_PUBLISHED_EARLIER: Final = "public: they were registered as public before, so nodes may serve them"
 _PUBLISHED_AS: Final = {
     "published": "public: anyone can download the images",
     "unpublished": "unpublished: the hashes are public, and no node serves the images",
@@ -67,6 +68,8 @@ def brief_receipt_lines(
                 "not uploaded; to add the proof to your folder, run `facechain fetch LINK --out FOLDER`",
             )
         )
+    elif is_public and receipt.upload.files_state is UploadState.NONE_DUE:
+        shown.append(("files", _PUBLISHED_EARLIER))
     elif is_public and not has_files and receipt.upload.files_state is UploadState.NOT_TAKEN:
         shown.append(("files", "not uploaded, so the batch cannot be fetched"))
         shown.append(("cause", receipt.upload.skipped))

@@ -31,6 +31,7 @@ from facechain.client.submitting.uploads.upload_result import (
     LABELS_ERASED,
     NOT_PUBLISHED,
     PRIVATE,
+    PUBLISHED_EARLIER,
     UploadResult,
     UploadState,
 )
@@ -102,6 +103,9 @@ class BatchUpload:
         listed, first = self.listed, self.progress.parts[0].id
         if self.batch.draft.file_list is None or first is None:
             await self._send_objects()
+            is_published = self.progress.reused_publication is Publication.PUBLISHED
+            if is_published and self.result.files_state is UploadState.NONE_DUE:
+                self.result = replace(self.result, skipped=PUBLISHED_EARLIER)
             await self._send_model()
             return
         if listed is None:

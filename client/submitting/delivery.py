@@ -270,7 +270,9 @@ def _receipt_of(upload: BatchUpload) -> SubmissionReceipt:
         warnings=(*(() if folder is None else folder.warnings), *dict.fromkeys(progress.warnings)),
         title=draft.title,
         author_name=progress.author_name,
-        publication="encrypted" if draft.is_encrypted else draft.publication.value,
+        publication="encrypted"
+        if draft.is_encrypted
+        else (progress.reused_publication or draft.publication).value,
         can_regenerate=draft.can_regenerate,
         link=None if progress.link is None else str(progress.link),
         link_with_mirrors=None if progress.link is None else progress.link.with_mirrors,

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
     from facechain.client.submitting.removals.shared_images import RemovedImages
     from facechain.consensus.params import Genesis
+    from facechain.consensus.withhold_or_erase_requests import Publication
     from facechain.media.dataset.link import BatchLink
 
 
@@ -88,6 +89,8 @@ class BatchProgress:
     """The key that signed the parts, which may be a successor of the draft's."""
     removed: dict[int, RemovedImages] = field(default_factory=dict)
     """For each part, which of its images are already withdrawn or erased."""
+    reused_publication: Publication | None = None
+    """How public the batch is, if it reuses a registration that is more public than its draft."""
     link: BatchLink | None = None
     author_name: str | None = None
     warnings: list[str] = field(default_factory=list)

@@ -49,12 +49,13 @@ from facechain.client.submitting.uploads.pieces import statement_in_pieces
 from facechain.consensus.audit.publishable_digests import publishable_details
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
-from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
 from .batch_splitting import Part, part_header
 from .lost_successors import check_not_signed_by_successor
 from .prepared_batch import BatchProgress, PreparedBatch, prepare_batch
+from .publication import publication_of
 from .receipts import MISSING, StatementProgress
 from .reuse import reusable
 from .signing_again import check_in_step, check_really_lost
@@ -217,6 +218,19 @@ class StatementSender:
             self.progress.author = signed.author
         if item.id is not None:
             self.progress.removed[part.index] = await removed_images(self._client, item.id)
+            if item.reused:
+                await self._note_publication(item.id)
+
+    async def _note_publication(self, reused: bytes) -> None:
+        """Note if a reused part is more public than the draft. A pruned one no longer says so."""
+        known = self.progress.reused_publication or self.batch.draft.publication
+        if known is Publication.PUBLISHED:
+            return
+        header = (await self._client.statement(reused)).content.get("batch")
+        if isinstance(header, dict):
+            found = await publication_of(self._client, header)
+            if found.openness > known.openness:
+                self.progress.reused_publication = found
 
     async def _reusable(self, part: Part) -> Sequence[bytes]:
         return await reusable(self._client, self.batch.keys, self.batch.draft, self.batch.parts, part)

@@ -21,6 +21,7 @@ KEPT_BACK: Final = "not asked for"
 """The reason in a receipt for files that the user chose not to upload."""
 PRIVATE: Final = "a private batch"
 NOT_PUBLISHED: Final = "the files are not published"
+PUBLISHED_EARLIER: Final = f"{NOT_PUBLISHED} by this submission, but their earlier registration is public"
 
 ATTACHMENTS_HELD: Final = "held"
 TAKES_NO_ATTACHMENTS: Final = "this node takes none; it must store images"

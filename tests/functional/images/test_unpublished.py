@@ -19,6 +19,7 @@ from facechain.node.wire.thumbnail_upload_body import sign_references
 from support.chain import STRANGER, SUBMITTER
 from support.commands import failure, output
 from support.file_requests import Authors, ask, offer, on_disk, shows
+from support.folder_trees import read_tree
 from support.live import TOKEN, live_node
 from support.pictures import describe, make_picture
 from support.submitting import produced
@@ -149,6 +150,37 @@ def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(
     (warning,) = submit(capsys, late, choice, "--disclose", "previews")["warnings"]
     assert "already public" in warning
     assert "late.png" in warning
+
+
+@pytest.mark.parametrize(
+    "earlier, choice, level",
+    [
+        ((), "--unpublished", "published"),
+        ((), "--private", "published"),
+        (("--no-objects",), "--unpublished", "published"),
+        (("--unpublished",), "--private", "unpublished"),
+        (("--unpublished",), "--unpublished", "unpublished"),
+        (("--private",), "--private", "private"),
+        (("--encrypt",), "--encrypt", "encrypted"),
+    ],
+)
+def test_a_receipt_states_the_level_of_the_registration_that_it_reuses(
+    earlier, choice, level, *, tmp_path, image_node, capsys
+):
+    (file := tmp_path / "face.png").write_bytes(SECRET.data)
+    first = submit(capsys, file, *earlier)
+    stored = read_tree(tmp_path / "objects")
+    receipt = submit(capsys, file, choice)
+    assert receipt["batch"] == first["batch"]
+    assert receipt["publication"] == level
+    for verbosity in ((), ("-v",)):
+        assert run(["submit", "--batch", str(file), "--key", "sam", choice, *verbosity]) == 0
+        text = " ".join(capsys.readouterr().out.split())
+        assert ("public" if level == "published" else level) + ":" in text
+        assert "cannot be fetched" not in text
+        if level == "published":
+            assert "not published" not in text.replace("not published by this submission", "")
+    assert read_tree(tmp_path / "objects") == stored
 
 
 def test_a_produced_batch_cannot_be_unpublished_because_its_seed_would_be_public(
