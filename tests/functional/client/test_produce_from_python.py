@@ -80,6 +80,13 @@ def test_private_seed_is_saved_and_guarded_for_the_function_and_the_command(caps
     assert produce("other", count=2, seed=RANDOM_SEED).count == 2
 
 
+def test_a_public_batch_that_was_never_submitted_does_not_release_a_private_seed():
+    seed = produce("private", count=2, private=True).seed
+    produce("unsubmitted", count=2, seed=seed)
+    with pytest.raises(ConfigError, match="a private batch has this seed"):
+        produce("more", count=2, seed=seed, first=2)
+
+
 @pytest.mark.usefixtures("usual_umask")
 @pytest.mark.parametrize(
     "options", ["--count 2 --private", "--count 2 --encrypt", "--images crops --model ours --disclose crops"]
