@@ -163,7 +163,7 @@ class AsyncNodeClient:
         """Return an image's registrations as the node reports them, oldest first. Use `audit` to verify them."""
         if isinstance(image, str):
             return await self.api.registrations(read_digest(image))
-        found = await in_thread(_read, image)
+        found = await _read(self.api, image)
         return await self.api.registrations(found.pixel_hash or found.file_hash)
 
     async def audit(self, image: Image | ImageInput, *, regenerate: bool | None = None) -> Audit:
@@ -171,13 +171,13 @@ class AsyncNodeClient:
 
         `image` is a path, the bytes of a file, an open binary file, a Pillow image, or a hash in a string. A Pillow
         image is judged by its pixels alone, and the result's `is_file_examined` is then False. It is first turned
-        upright, unless it was opened from a PNG, WebP or GIF file, whose pixels are registered as they are stored.
+        upright, unless it was opened from a PNG or WebP file that is registered as it is stored.
 
         A public image from the built-in `portraits` generator is also regenerated, and the audit fails if the
         result differs. Pass `regenerate=True` to raise a `ClientError` if regeneration is not possible, or
         `regenerate=False` to skip it.
         """
-        subject = read_digest(image) if isinstance(image, str) else await in_thread(_read, image)
+        subject = read_digest(image) if isinstance(image, str) else await _read(self.api, image)
         policy = RegenerationPolicy(regenerate=regenerate)
         return await audit_one(
             self.api, subject, trusted=self._trusted, trust_store=self._trust_store(), policy=policy
@@ -307,7 +307,7 @@ class AsyncNodeClient:
             regenerate: whether to regenerate a registered portrait; see `audit_batch`.
         """
         detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
-        given = await in_thread(read_given, image)
+        given = await read_given(self.api, image)
         return await detector.detect(given.data, given.name, is_file=given.is_file)
 
     def detect_many(
@@ -967,6 +967,6 @@ def _read_id(given: Id) -> bytes:
     return read_digest(given if isinstance(given, str) else given.hex())
 
 
-def _read(image: ImageInput) -> AuditedImage:
-    given = read_given(image)
-    return replace(read_image(given.data, given.name), is_file=given.is_file)
+async def _read(node: NodeApi, image: ImageInput) -> AuditedImage:
+    given = await read_given(node, image)
+    return replace(await in_thread(read_image, given.data, given.name), is_file=given.is_file)

@@ -5,19 +5,23 @@ from __future__ import annotations
 import io
 import os
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from inspect import iscoroutinefunction
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, cast
 
-from facechain.client.base.errors import UsageError
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import ClientError, UsageError
 from facechain.client.base.file_errors import reading_input
 from facechain.system.files.bounded_read import MAX_FILE_BYTES, PIECE_BYTES
 
-from .image_reading import read_image_file
+from .image_reading import read_image, read_image_file
 
 if TYPE_CHECKING:
     from PIL.Image import Image as PillowImage
+
+    from facechain.client.base.low_level_client import NodeApi
 
 type ImageInput = Path | bytes | BinaryIO | PillowImage
 """One image: its path, the bytes of its file, that file opened for binary reading, or a Pillow image."""
@@ -32,17 +36,32 @@ class GivenImage:
     data: bytes
     name: str = "image"
     is_file: bool = True
-    """False if the caller had only pixels. `data` is then a PNG file with nothing but those and their orientation."""
+    """False if the caller had only pixels. `data` is then a PNG file with nothing but those, turned upright."""
+    as_stored: bytes | None = None
+    """The same pixels before they were turned, if they come from a format whose pixel hash ignores the orientation."""
 
 
-def read_given(image: object) -> GivenImage:
-    """Read an `ImageInput`. Raise UsageError if it has another type, or cannot be read."""
+async def read_given(node: NodeApi, image: object) -> GivenImage:
+    """Read an `ImageInput`. Raise UsageError if it has another type, or cannot be read.
+
+    A Pillow image is turned upright, unless the node says that its pixels are registered as its file stores them.
+    """
+    given = await in_thread(_read, image)
+    if given.as_stored is not None:
+        stored = await in_thread(read_image, given.as_stored, given.name)
+        with suppress(ClientError):  # the check that follows reports trouble with the node
+            if await node.registrations(stored.digest):
+                return replace(given, data=given.as_stored)
+    return given
+
+
+def _read(image: object) -> GivenImage:
     from PIL.Image import Image as PillowImage
 
     if isinstance(image, bytes | bytearray | memoryview):
         return GivenImage(data=bytes(image))
     if isinstance(image, PillowImage):
-        return GivenImage(data=_as_png(image), is_file=False)
+        return _of_pixels(image)
     with reading_input():
         if isinstance(image, os.PathLike):
             return GivenImage(data=read_image_file(Path(image)), name=os.fspath(image))
@@ -84,33 +103,28 @@ def _read_nothing(file: BinaryIO) -> object:
     return None if iscoroutinefunction(file.read) else file.read(0)
 
 
-def _as_png(image: PillowImage) -> bytes:
-    """Encode an image so that it has the pixel hash of the file that it was opened from, or else is upright."""
-    from PIL import Image, ImageOps
+def _of_pixels(image: PillowImage) -> GivenImage:
+    from PIL import ImageOps
 
     from facechain.media.pixels.frames import is_hashed_as_stored
-    from facechain.media.pixels.open_image import ORIENTATION, find_orientation
+    from facechain.media.pixels.open_image import find_orientation
 
-    file, exif = io.BytesIO(), Image.Exif()
     try:
-        pixels = image.copy() if is_hashed_as_stored(image) else ImageOps.exif_transpose(image)
-        if (
-            find_orientation(pixels) is not None
-        ):  # the search for copies also tries the image as it is displayed
-            exif[ORIENTATION] = pixels.getexif()[ORIENTATION]
-        if pixels.mode not in _PNG_MODES:
-            pixels = pixels.convert("RGBA" if pixels.has_transparency_data else "RGB")
-        pixels.save(file, "PNG", compress_level=1, icc_profile=None, exif=exif)
-    except (
-        OSError,
-        ValueError,
-        SystemError,
-        AssertionError,
-    ) as error:  # Pillow asserts that the file is open
+        upright = _as_png(ImageOps.exif_transpose(image))
+        is_turned = is_hashed_as_stored(image) and find_orientation(image) is not None
+        return GivenImage(data=upright, is_file=False, as_stored=_as_png(image.copy()) if is_turned else None)
+    except (OSError, ValueError, SystemError, AssertionError) as error:  # Pillow asserts an open file
         raise UsageError(
             f"the Pillow image cannot be read: {str(error) or 'its file is closed'}",
             advice="pass the image while its file is open, call its load() before closing the file, or pass the path",
         ) from error
+
+
+def _as_png(image: PillowImage) -> bytes:
+    file = io.BytesIO()
+    if image.mode not in _PNG_MODES:
+        image = image.convert("RGBA" if image.has_transparency_data else "RGB")
+    image.save(file, "PNG", compress_level=1, icc_profile=None)
     return file.getvalue()
 
 

@@ -65,12 +65,12 @@ def test_pillow_image_of_a_registered_file_with_an_orientation_is_verified(codin
 
 
 @pytest.mark.parametrize("coding", ["PNG", "WEBP"])
-def test_pillow_image_of_a_copy_that_viewers_turn_upright_is_judged_like_its_file(coding, client):
+def test_pillow_image_of_a_copy_that_viewers_turn_upright_is_verified(coding, client):
     client.submit([PICTURE.data], key=SUBMITTER, wait=1)
     data = with_orientation(Image.open(io.BytesIO(PICTURE.data)).transpose(Image.Transpose.ROTATE_90), coding)
-    by_file, by_pixels = client.audit(data), client.audit(Image.open(io.BytesIO(data)))
-    assert by_pixels.result == by_file.result == "altered"
-    assert by_pixels.likeness.distance == by_file.likeness.distance
+    image = Image.open(io.BytesIO(data))
+    assert client.audit(image).result == "verified"
+    assert client.detect(image).found.finding == "marked"
 
 
 @pytest.mark.parametrize("coding", ["PNG", "JPEG"])
