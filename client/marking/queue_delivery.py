@@ -28,7 +28,7 @@ from facechain.client.base.errors import (
     UnreachableError,
     UsageError,
 )
-from facechain.client.base.node_requests import NodeBusy, NodeRefused
+from facechain.client.base.node_requests import REQUEST_SECONDS, NodeBusy, NodeRefused
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.client.submitting.outbox.archive import archive_marked
@@ -321,7 +321,8 @@ class QueueSender:
         confirmations = await self._confirmations_of(batch)
         if confirmations is None:
             submitter = Submitter(
-                client=self._api,
+                # The next round is the retry, but a busy node still gets the usual time to answer.
+                client=self._api.persistent_for(REQUEST_SECONDS).persistent_for(0),
                 outbox=Outbox(self._queue.folder),
                 open_key=self._key.open,
                 timeout_seconds=0,

@@ -22,6 +22,8 @@ from facechain.client import (
     RefusedError,
     UsageError,
 )
+from facechain.client.base import transport
+from facechain.client.base.node_requests import REQUEST_SECONDS
 from facechain.client.marking import gate_for_images
 from facechain.client.marking.queue import keys_with_backlog
 from facechain.consensus.enums_and_permissions import Kind
@@ -120,6 +122,21 @@ def test_an_image_comes_back_marked_and_is_then_registered(node, connect, form):
     assert (receipt.level, receipt.batch, receipt.record) == ("confirmed", claim.batch, claim.record)
     with NodeClient(node.url, network=node.genesis.network_id.hex()) as auditor:
         assert auditor.audit(marked.data).result == "verified"
+
+
+def test_a_busy_node_gets_the_usual_time_to_answer_a_delivery(node, connect, monkeypatch):
+    limits, ask = set(), transport.HttpTransport.ask
+
+    def recording(self, method, path, **keywords):
+        if path == "/v1/statements":
+            limits.add(keywords["stall_seconds"])
+        return ask(self, method, path, **keywords)
+
+    monkeypatch.setattr(transport.HttpTransport, "ask", recording)
+    with connect(node) as client:
+        client.mark(portrait(), Model(name="sdxl"))
+        client.flush()
+    assert limits == {REQUEST_SECONDS}
 
 
 def test_arrays_transparent_images_and_files_are_taken(node, connect):
