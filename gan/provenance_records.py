@@ -212,7 +212,7 @@ def write_stages(
 ) -> Path:
     """Save the provenance records `stages` as `stage.json` in `folder`, and return that file's path.
 
-    `verdict` is that on the faces which the folder shows, if they were generated.
+    `verdict` applies to the faces that the folder shows, if they were generated.
     """
     data = canonical_json(
         stages_document(stages) | ({} if verdict is None else {VERDICT_FIELD: verdict.to_json()})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
@@ -19,7 +19,7 @@ from facechain.gan.data.thumbnails import thumbnail
 from facechain.gan.errors import DatasetError
 from facechain.gan.result_folders import face_folder, is_chart
 from facechain.media.files.file_origin import origin_of_paths, origin_of_source
-from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, VerdictSearch
 from facechain.media.files.nested_archives import open_container
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 
@@ -77,11 +77,12 @@ class StoredImages:
 
     def verdict(self) -> GeneratorVerdict | None:
         """Return what the records say about the generator of a folder's images. Return None for an archive or an array."""
-        return (
-            GeneratorVerdict.of_all(map(VerdictSearch().of_image, self._ends()))
-            if self.path.is_dir()
-            else None
-        )
+        if not self.path.is_dir():
+            return None
+        verdict = GeneratorVerdict.of_all(map(VerdictSearch().of_image, self._ends()))
+        if verdict.is_unreliable:  # only a filter's stage says so, and a subfolder has no stages to pass on
+            return replace(verdict, unfiltered_data=verdict.unfiltered_data or (UNKNOWN_DATA,))
+        return verdict
 
     def _ends(self) -> list[Path]:
         """Return one file of each folder, since records may lie above it, and every link, which may lead anywhere."""

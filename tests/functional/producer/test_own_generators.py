@@ -10,6 +10,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import DisclosureRefusedError, NodeClient
+from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE
 from facechain.media.built_in_generators import GENERATORS, PORTRAITS
 from support.chain import SUBMITTER
 from support.commands import joined
@@ -214,6 +215,18 @@ def test_charts_of_clusters_get_the_verdict_on_their_faces(said):
     for images, code in (("filtered", 0), ("made/keep", 5)):
         said(f"cluster --images {images} --clusters 2 --out charts-{code}")
         said(f"submit --batch charts-{code}/cluster-medoids.png --model m --key sam --yes --dry-run", code)
+
+
+def test_charts_of_unreliably_filtered_faces_are_refused(said):
+    filtered = {
+        "stage_type": "filter",
+        "artifact": "00" * 32,
+        "details": [["rejected", "0"], [COMPARISON, UNRELIABLE]],
+    }
+    write_tree("made", {f"keep/{number}.png": image(number) for number in range(4)})
+    Path("made/stage.json").write_text(json.dumps({"stages": [filtered], "verdict": {"unfiltered_data": []}}))
+    said("cluster --images made/keep --clusters 2 --out charts")
+    assert "--disclose unfiltered" in said(WAYS[0].format("charts/cluster-medoids.png"), 5)
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
