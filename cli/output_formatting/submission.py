@@ -255,6 +255,8 @@ def _receipt_status(receipt: SubmissionReceipt) -> str:
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
     if receipt.link is None or receipt.publication != "published" or _is_empty(receipt):
         return []
+    if receipt.upload.files_state is UploadState.NONE_DUE:  # only an earlier registration is public
+        return []
     needs = [] if receipt.confirmations else ["it is in a block"]
     if not (receipt.upload.sent or receipt.can_regenerate):
         needs.append("its files are uploaded")

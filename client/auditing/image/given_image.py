@@ -113,11 +113,13 @@ def _of_pixels(image: PillowImage) -> GivenImage:
         upright = _as_png(ImageOps.exif_transpose(image))
         is_turned = is_hashed_as_stored(image) and find_orientation(image) is not None
         return GivenImage(data=upright, is_file=False, as_stored=_as_png(image.copy()) if is_turned else None)
-    except (OSError, ValueError, SystemError, AssertionError) as error:  # Pillow asserts an open file
+    except AssertionError as error:  # Pillow asserts that the file is open
         raise UsageError(
-            f"the Pillow image cannot be read: {str(error) or 'its file is closed'}",
+            "the Pillow image cannot be read: its file is closed",
             advice="pass the image while its file is open, call its load() before closing the file, or pass the path",
         ) from error
+    except (OSError, ValueError, SystemError) as error:
+        raise UsageError(f"the Pillow image cannot be read: {error}") from error
 
 
 def _as_png(image: PillowImage) -> bytes:

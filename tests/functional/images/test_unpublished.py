@@ -178,6 +178,7 @@ def test_a_receipt_states_the_level_of_the_registration_that_it_reuses(
         text = " ".join(capsys.readouterr().out.split())
         assert ("public" if level == "published" else level) + ":" in text
         assert "cannot be fetched" not in text
+        assert "once its files are uploaded" not in text.replace("it is in a block and ", "")
         if level == "published":
             assert "not published" not in text.replace("not published by this submission", "")
     assert read_tree(tmp_path / "objects") == stored
