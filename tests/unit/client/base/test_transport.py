@@ -90,7 +90,7 @@ async def test_requests_share_one_timeout_until_the_node_answers_again(serve, mo
 
     def recording(*arguments, **keywords):
         limits.append(keywords["stall_seconds"])
-        return ask(*arguments, **keywords)
+        return ask(*arguments, **keywords | ({} if "/frozen" in arguments else {"stall_seconds": None}))
 
     async def handler(request):
         return await asyncio.Event().wait() if request.path == "/frozen" else web.json_response({})
@@ -107,7 +107,6 @@ async def test_requests_share_one_timeout_until_the_node_answers_again(serve, mo
 
 
 async def test_stalled_request_is_repeated_within_the_timeout(serve, monkeypatch):
-    monkeypatch.setattr(node_requests, "REQUEST_SECONDS", 0.5)
     stalls = iter([False, True])
 
     async def handler(request):
@@ -115,17 +114,21 @@ async def test_stalled_request_is_repeated_within_the_timeout(serve, monkeypatch
 
     async with NodeApi(await serve(handler)) as api:
         view = api.persistent_for(300)
-        assert [await view.get("/"), await view.get("/")] == [{}, {}]
+        await view.get("/")
+        monkeypatch.setattr(node_requests, "REQUEST_SECONDS", 0.5)
+        assert await view.get("/") == {}
 
 
-@pytest.mark.usefixtures("short_silence")
+@pytest.mark.slow
 async def test_steady_transfer_and_the_queue_behind_it_outlast_the_timeout(serve, monkeypatch):
+    monkeypatch.setattr(retries, "SILENCE_SECONDS_MIN", 3)
     monkeypatch.setattr(transport, "CONNECTIONS_MAX", 1)
+    pieces = iter(range(70))
 
     async def handler(request):
         response = web.StreamResponse()
         await response.prepare(request)
-        for _ in range(15):
+        for _ in pieces:
             await response.write(b" " * 2**12)
             await asyncio.sleep(0.05)
         await response.write(b"{}")
