@@ -93,6 +93,8 @@ class Listing:
     """The image files, and the archives and tables whose images were checked."""
     tables: set[str] = field(default_factory=set)
     """The tables of labels that were compared, or whose encoding already keeps the audit from passing."""
+    partly_compared: set[str] = field(default_factory=set)
+    """The further tables that have a label's column, and in it values that were not compared."""
     texts: set[str] = field(default_factory=set)
     own: set[str] = field(default_factory=set)
     """The paths that facechain's own files have."""
@@ -118,6 +120,11 @@ class Listing:
         )
         self.tables |= {prefix + table.name for table in contents.tables.tables} - unknown
         self.tables |= {prefix + name for name in contents.tables.undecodable} - unknown
+        self.partly_compared |= {
+            prefix + table.name
+            for table in contents.tables.tables
+            if table.name in contents.tables.partly_compared and not table.is_loaded
+        }
         self.texts |= {prefix + name for name in contents.texts} & self.names - unknown
         self.own |= {prefix + name for name in (*contents.own_files, *_OWN_TEXTS)} - unknown
         self.columnar += contents.columnar.values()
@@ -277,7 +284,7 @@ class _Files:
             for pattern in patterns
             for file in (*fnmatch.filter(self._listing.names, pattern), *self._matches(pattern))
         }
-        if others := found - self._checked:
+        if others := found - (self._checked - self._listing.partly_compared):
             yield f"{name} points loaders to files that were not checked: {join_names(sorted(others))}"
 
     def _matches(self, pattern: str) -> Iterator[str]:

@@ -146,6 +146,8 @@ class LabelTables:
         """Each table that makes `datasets` open something else than an image of the data set, with that path."""
         self.unusable: dict[str, str] = {}
         """Why a table cannot be compared, by its path."""
+        self.partly_compared: set[str] = set()
+        """The tables in which a comparison has passed over a label, because its cell has another kind of value."""
         self.undecodable: dict[str, UndecodableText] = {}
         """The tables that label these images and are in an unknown encoding. Tables of other files are not listed."""
         self._undecoded: dict[str, tuple[str, UndecodableText]] = {}

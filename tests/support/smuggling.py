@@ -175,10 +175,13 @@ FAILING = {
         edit("metadata.jsonl", FIRST.encode(), b".a/00000000.png"),
     ),
     "a Croissant file that leads out": edit("croissant.json", b'"images/*.png"', b'"../elsewhere/*.png"'),
-    "a Croissant file with another table": both(
-        add("labels.txt", FALSE_TABLE),
-        edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"contentUrl": "labels.txt"'),
-    ),
+    **{
+        f"a Croissant file with the table {name}": both(
+            add(name, FALSE_TABLE),
+            edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"contentUrl": "%b"' % name.encode()),
+        )
+        for name in ("labels.txt", "labels.csv", "table.txt")
+    },
     "a Croissant file with another name for a URL": both(
         edit("croissant.json", b'"@language"', b'"a": "sc:content", "b": "a:Url", "@language"'),
         edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"b": "https://example.org/a.jsonl"'),

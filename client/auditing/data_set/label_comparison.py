@@ -266,6 +266,7 @@ class LabelComparison:
         self._checked |= fit.checked
         self._tables |= fit.tables
         self._mixed.add(name, fit)
+        self._contents.tables.partly_compared.update(table for _, table in fit.skipped)
         self._columns |= fit.columns
         if fit.differences:
             self._changed.setdefault(name, fit.differences)
