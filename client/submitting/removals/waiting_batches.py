@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError
-from facechain.client.submitting.upkeep.lost_batches import published, statement_slots, until_held
+from facechain.client.submitting.upkeep.lost_batches import lost_among, statement_slots
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.dataset.file_list import FileList
 
@@ -44,7 +44,7 @@ class WaitingBatch:
 async def waiting_batches(client: NodeApi, outbox: Outbox, parts: Container[bytes]) -> list[WaitingBatch]:
     """Return the batches that were never sent in full, or that the node has lost. The batch of `parts` is left out."""
     network, saved = (await client.status()).network_id, await in_thread(outbox.batches)
-    lost = await until_held(client, published(reversed(saved), network))
+    lost = await lost_among(client, saved, network)
     return await in_thread(list, _waiting(saved, lost, network, parts))
 
 

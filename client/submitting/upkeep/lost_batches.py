@@ -17,6 +17,7 @@ import os
 from collections import defaultdict, deque
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import filterfalse
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -82,7 +83,8 @@ async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
     status = await client.status()
     if status.syncing:
         return False
-    final, archived = await _lost_though_final(client, outbox, status.network_id)
+    final = await _lost_though_final(client, outbox.batches(), status.network_id)
+    archived = await lost_from_archive(client, outbox, status.network_id)
     await in_thread(unmark_final, [*archived, *final][::-1])
     await in_thread(_mark_from_record, outbox, status.network_id, archived)
     for batch in reversed(archived):  # the newest goes last, so that an interrupted run is continued
@@ -108,11 +110,10 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
     status = await client.status()
     if status.syncing:
         return None
-    final, archived = await _lost_though_final(client, outbox, status.network_id)
-    others = (batch for batch in outbox.batches() if not is_final(batch))
-    lost = [batch for batch in published(others, status.network_id) if await is_lost(client, batch)]
+    archived = await lost_from_archive(client, outbox, status.network_id)
+    lost = await lost_among(client, outbox.batches(), status.network_id)
     names, withdrawn = list[str](), list[str]()
-    for batch in (*archived[::-1], *final[::-1], *lost):
+    for batch in (*archived[::-1], *lost):
         with suppress(*_UNREADABLE):
             name = (batch.batch_id() or batch.path.name)[:16]
             if not is_wholly_withdrawn(batch):
@@ -175,12 +176,22 @@ async def is_lost(client: NodeApi, batch: OutboxBatch) -> bool:
     return True
 
 
+async def lost_among(client: NodeApi, batches: Sequence[OutboxBatch], network: bytes) -> list[OutboxBatch]:
+    """Return those of the outbox's `batches` that the node has lost, the final ones first.
+
+    Each batch that is not known to be final is checked, because any write to its folder changes its place in the outbox.
+    """
+    final = await _lost_though_final(client, batches, network)
+    others = published(filterfalse(is_final, batches), network)
+    return [*final[::-1], *[batch for batch in others if await is_lost(client, batch)]]
+
+
 async def _lost_though_final(
-    client: NodeApi, outbox: Outbox, network: bytes
-) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
-    """Return the final batches and the archived batches that the node has lost, each list newest first."""
-    final = sorted(published(filter(is_final, outbox.batches()), network), key=lambda batch: -batch.height())
-    return await until_held(client, final), await lost_from_archive(client, outbox, network)
+    client: NodeApi, batches: Sequence[OutboxBatch], network: bytes
+) -> list[OutboxBatch]:
+    """Return the final batches that the node has lost, newest first."""
+    final = sorted(published(filter(is_final, batches), network), key=lambda batch: -batch.height())
+    return await until_held(client, final)
 
 
 async def lost_from_archive(client: NodeApi, outbox: Outbox, network: bytes) -> list[OutboxBatch]:

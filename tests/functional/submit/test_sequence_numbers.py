@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import re
 import shlex
 from contextlib import ExitStack
@@ -267,14 +268,19 @@ def test_old_key_signs_again_once_the_lost_rotation_is_dismissed(lost_with_rotat
     assert "the new link is" in joined(capsys.readouterr().err)
 
 
-def test_lost_batch_guards_the_images_that_it_shares(publish, restore, capsys, tmp_path, data_dir):
+@pytest.mark.parametrize("offset_seconds", [-1, 0, 1], ids=["older", "as old", "newer"])
+def test_lost_batch_guards_the_images_that_it_shares(
+    offset_seconds, *, publish, restore, capsys, tmp_path, data_dir
+):
     first = publish(0)
     output(capsys, *submit(images(tmp_path / "both", 2), "--wait", "1", "--yes"))
     restore()
     kept, lost = Outbox(data_dir / "outbox").batches()
     lost.path.rename(tmp_path / "aside")
     assert resumed(capsys) == [first["batch"]] == [kept.batch_id()]
-    (tmp_path / "aside").rename(lost.path).touch()  # as if the backup had had only the first batch
+    (tmp_path / "aside").rename(lost.path)  # as if the backup had had only the first batch
+    changed_ns = kept.path.stat().st_mtime_ns + offset_seconds * 10**9
+    os.utime(lost.path, ns=(changed_ns, changed_ns))
     assert run(["erase", first["batch"], "--key", "sam"]) == 5
     assert "would lose 1 image" in joined(capsys.readouterr().err)
 
