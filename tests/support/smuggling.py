@@ -182,6 +182,10 @@ FAILING = {
         )
         for name in ("labels.txt", "labels.csv", "table.txt")
     },
+    "a Croissant file with a table of other suffixes": both(
+        add("labels.csv", FALSE_TABLE.replace(b".png", b".jpg")),
+        edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"contentUrl": "labels.csv"'),
+    ),
     "a Croissant file with another name for a URL": both(
         edit("croissant.json", b'"@language"', b'"a": "sc:content", "b": "a:Url", "@language"'),
         edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"b": "https://example.org/a.jsonl"'),
@@ -226,6 +230,10 @@ HARMLESS = {
     "Windows": add("images/Thumbs.db", b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1" + bytes(600)),
     "a hidden copy": copy_hidden,
     "CRLF": with_crlf,
+    "a Croissant file with a table of empty cells": both(
+        add("labels.csv", FALSE_TABLE.replace(b"other", b"")),
+        edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"contentUrl": "labels.csv"'),
+    ),
     "an added column": edit_rows(lambda row: row | {"split": "train"}),
     "appended text": edit(
         "README.md", b"<!-- to here -->", b"<!-- to here -->\n\nWe use this set for tests."

@@ -181,8 +181,9 @@ class _BatchCheck:
         if isinstance(files, ListMatcher):
             return files.added_to(replace(found, further_data=self._tally.further_data))
         contents = files.contents
+        labels = files.check_labels()  # the card's check needs to know which tables were compared in full
         card = check_card(contents, [registered_terms(part.provenance) for part in self._batch.parts])
-        labels, not_checked = files.check_labels(), contents.unchecked_files(card.loaded_anyway)
+        not_checked = contents.unchecked_files(card.loaded_anyway)
         found = replace(
             found,
             folder=contents.path,

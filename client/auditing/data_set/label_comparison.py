@@ -85,6 +85,8 @@ class Fit:
     """The tables in which labels were compared."""
     skipped: dict[_Column, str] = field(default_factory=dict)
     """The cells that have a label's name and a value of another kind, with what differs if their column is a copy."""
+    partly_compared: set[str] = field(default_factory=set)
+    """The tables in which such a cell is not empty."""
     agreeing: dict[_Column, bool] = field(default_factory=dict)
     """The cells that state their label, and whether they are also of its kind, which 1 for true is not."""
     obstacles: list[tuple[LabelTable, str]] = field(default_factory=list)
@@ -252,6 +254,8 @@ class LabelComparison:
                     _difference(name, cell, label, is_registered=is_registered) if is_replaced else ""
                 )
                 fit.skipped[column] = fit.skipped.get(column) or difference  # an image may have several rows
+                if not is_same_value(cell, None):
+                    fit.partly_compared.add(table.name)
                 continue
             fit.checked.add(name)
             fit.tables.add(table.shown_name)
@@ -266,7 +270,7 @@ class LabelComparison:
         self._checked |= fit.checked
         self._tables |= fit.tables
         self._mixed.add(name, fit)
-        self._contents.tables.partly_compared.update(table for _, table in fit.skipped)
+        self._contents.tables.partly_compared.update(fit.partly_compared)
         self._columns |= fit.columns
         if fit.differences:
             self._changed.setdefault(name, fit.differences)
