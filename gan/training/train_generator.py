@@ -5,6 +5,7 @@ RUN/dataset.json     the training data's counts and, unless the run is private, 
 RUN/stats.jsonl      one row of losses and speed per progress report
 RUN/losses.png       charts of those rows
 RUN/samples/*.png    grids of images from the weight-averaged generator, for fixed latents
+RUN/samples/stage.json   whether those may show training faces
 RUN/checkpoints/N/   generator.safetensors, train_state.pt and variety.json after N images
 RUN/tensorboard/     the same rows and grids as TensorBoard events
 RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
@@ -51,7 +52,7 @@ from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.checkpoint_records import CONFIG_FILE, model_name
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
-from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE
+from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE, verdict_on
 from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
 from facechain.gan.model.checkpoints import (
@@ -62,6 +63,7 @@ from facechain.gan.model.checkpoints import (
     checkpoint_folder,
     drop_early_states,
     drop_old_states,
+    load_generator,
     load_state,
     save_generator,
     save_state,
@@ -111,6 +113,7 @@ DEFAULT_HOLDOUT_SHARE = 0.125
 ATTEMPT_OUTPUTS = (
     f"{EVENTS}/events.out.tfevents.*",
     f"{SAMPLES}/[0-9]*.png",
+    f"{SAMPLES}/{STAGE_FILE}",
     f"{CHECKPOINTS}/[0-9]*",
     LOSSES_FILE,
 )
@@ -459,6 +462,7 @@ class TrainingRun:
         samples = self._samples()
         grid = sample_grid(samples, columns=SAMPLE_COLUMNS)
         make_folders(self.folder / SAMPLES)  # the user may have deleted it
+        write_stages(self.folder / SAMPLES, (), verdict_on(load_generator(folder / GENERATOR_FILE)))
         write_file(self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png", grid)
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)

@@ -221,7 +221,10 @@ class VerdictSearch:
     def _closest_on_disk(
         self, folder: Path, *, is_own: bool, is_in_samples: bool = False
     ) -> GeneratorVerdict:
-        """A training run's record may be above anything, so it counts only for images in `folder` or in its samples."""
+        """A training run's record may be above anything, so it counts only for images in `folder` or in its samples.
+
+        A folder of samples may lack a record of its own.
+        """
         for name in (BATCH_FILE, STAGE_FILE):
             with suppress(*_NOT_OUR_RECORD):
                 if data := _read_record(folder / name):

@@ -206,6 +206,16 @@ def test_a_runs_samples_are_refused_unless_it_is_private(said):
     said(WAYS[0].format("private/samples"))
 
 
+@pytest.mark.parametrize("missing", ["run/stage.json", "run/samples/stage.json"])
+def test_samples_are_refused_while_the_run_trains_and_without_their_own_record(said, missing):
+    said(TRAIN)
+    shutil.copytree("run/samples", "copied")
+    Path(missing).unlink()
+    for images in ("run/samples", "run/samples/000000008.png", "copied"):
+        assert "--disclose unfiltered" in said(WAYS[0].format(images), 5)
+    said(WAYS[0].format("run/samples") + " --disclose unfiltered")
+
+
 def test_charts_of_clusters_get_the_verdict_on_their_faces(said):
     said(TRAIN)
     said(f"{TRAIN} --from run --out tuned")

@@ -39,7 +39,7 @@ def publishable(folder):
         content = path.read_bytes()
         if path.name == "stats.jsonl":
             content = [json.loads(row) | {"images_per_second": 0} for row in content.splitlines()]
-        elif path.name == "stage.json":
+        elif name == Path("stage.json"):
             content = json.loads(content)
             del content["stages"][0]["artifact"]
         elif path.name == "train_state.pt":
