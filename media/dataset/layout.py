@@ -94,11 +94,7 @@ def find_batches(source: Source) -> tuple[BatchLocation, ...]:
     names = frozenset(source.names)
     marks = (name.rpartition("/") for name in names if name.endswith((BATCH_FILE, REGISTRATION_FILE)))
     prefixes = {folder + slash for folder, slash, _ in marks if not is_system_file(folder + slash)}
-    found = (
-        _recognize(prefix, names.__contains__, lambda name: source.read(name, max_bytes=FILE_BYTES_MAX))
-        for prefix in sorted(prefixes)
-    )
-    return tuple(filter(None, found))
+    return tuple(filter(None, (_recognize_in(source, names, prefix) for prefix in sorted(prefixes))))
 
 
 def find_audited_batches(source: Source) -> tuple[BatchLocation, ...]:
@@ -124,6 +120,14 @@ def is_produced_folder(folder: Path) -> bool:
     return found is not None and found.is_produced
 
 
+def is_produced_chart(source: Source, name: str) -> bool:
+    """Return whether a file is one of the charts in a folder from `produce`, at any depth of `source`."""
+    if (chart := "/".join(name.split("/")[-2:])) not in CHARTS:
+        return False
+    found = _recognize_in(source, source.names, name.removesuffix(chart))
+    return found is not None and found.is_produced
+
+
 def outermost(batches: Collection[BatchLocation]) -> tuple[BatchLocation, ...]:
     """Return those of the batch folders that are not inside another."""
     kept: list[BatchLocation] = []
@@ -131,6 +135,10 @@ def outermost(batches: Collection[BatchLocation]) -> tuple[BatchLocation, ...]:
         if not kept or not batch.prefix.startswith(kept[-1].prefix):
             kept.append(batch)
     return tuple(kept)
+
+
+def _recognize_in(source: Source, names: Collection[str], prefix: str) -> BatchLocation | None:
+    return _recognize(prefix, names.__contains__, lambda name: source.read(name, max_bytes=FILE_BYTES_MAX))
 
 
 def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], bytes]) -> BatchLocation | None:

@@ -14,7 +14,7 @@ from facechain.client.base.errors import UsageError
 from facechain.client.base.hash_parsing import HASH_DIGITS, read_digest
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
-from facechain.media.dataset.layout import CHARTS, is_produced_folder
+from facechain.media.dataset.layout import is_produced_chart
 from facechain.media.files.image_finder import FoundImage, LeftOut, each_image, is_folder_or_archive
 
 from .image_reading import AuditedImage, read_image, read_image_file
@@ -55,7 +55,7 @@ def each_input(
             yield AuditInput(name=f"image {number}", read=partial(ImageFile, item))
         elif is_folder_or_archive(item):
             for image in each_image([item], on_left_out=on_left_out, error=BatchRejected):
-                if image.inside in CHARTS and is_produced_folder(item):
+                if image.source is not None and is_produced_chart(image.source, image.inside):
                     continue
                 # Saved results of earlier runs contain the path as given, so it is not normalised.
                 name = f"{item}/{image.inside}" if image.inside else str(item)

@@ -5,6 +5,7 @@ import hashlib
 import io
 import json
 import os
+import shutil
 import tarfile
 import zipfile
 from pathlib import Path
@@ -167,17 +168,21 @@ def test_programs_audit_many_as_an_iterator(faces: Path, capsys: Capture) -> Non
     assert "is not a hash of 64 hex digits" in str(found[6].error)
 
 
-def test_charts_are_left_out_only_in_a_produced_folder(faces: Path, tmp_path: Path) -> None:
-    batch = produced(tmp_path / "batch")
+@pytest.mark.parametrize("form", ["folder", "parent", "zip"])
+def test_charts_are_left_out_only_in_a_produced_folder(faces: Path, tmp_path: Path, form: str) -> None:
+    (tmp_path / "all").mkdir()
+    batch = produced(tmp_path / "all" / "batch")
     for folder in (batch, faces):
         (folder / "clustering").mkdir(exist_ok=True)
         for name in ("clusters-pca.png", "other.png"):
             (folder / "clustering" / name).write_bytes(make_picture(9).data)
+    archive = Path(shutil.make_archive(str(tmp_path / "batch"), "zip", batch))
+    given, top = {"folder": (batch, batch), "parent": (batch.parent, batch), "zip": (archive, archive)}[form]
     with NodeClient() as node:
-        names = [item.name for item in node.audit_many([batch, faces])]
-    assert f"{batch}/images/00000000.png" in names
-    assert f"{batch}/clustering/clusters-pca.png" not in names
-    assert f"{batch}/clustering/other.png" in names
+        names = [item.name for item in node.audit_many([given, faces])]
+    assert f"{top}/images/00000000.png" in names
+    assert f"{top}/clustering/clusters-pca.png" not in names
+    assert f"{top}/clustering/other.png" in names
     assert f"{faces}/clustering/clusters-pca.png" in names
 
 
