@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Final
@@ -22,6 +23,7 @@ from facechain.media.dataset.layout import (
 )
 from facechain.media.dataset.registration_file import (
     FolderRegistration,
+    encode_registration,
     read_registration,
     write_registration,
 )
@@ -92,6 +94,19 @@ def create_folder(folder: Path, registration: FolderRegistration, name: str) -> 
                 (scratch / folder.name).rename(folder)
             sync_folder(folder.parent)
     make_folders(folder)
+
+
+def has_edited_registration(folder: Path, registration: FolderRegistration) -> bool:
+    """Return whether a fetched folder's registration file has anything that `fetch` did not write into it.
+
+    The link and the batch's id may differ between two runs, and another writer may have worded the terms differently.
+    """
+    if (named := read_registration(folder)) is None:
+        return False
+    own = named
+    if (named.writer, named.parts) == (registration.writer, registration.parts):
+        own = replace(registration, batch=named.batch, link=named.link)
+    return (folder / REGISTRATION_FILE).read_bytes() != encode_registration(own)
 
 
 def save_texts(folder: Path, texts: FetchedTexts) -> list[str]:

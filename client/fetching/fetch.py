@@ -44,7 +44,13 @@ from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.fetched_texts import FetchedTexts, fetched_texts, registration_of
-from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
+from facechain.media.dataset.layout import (
+    IMAGES,
+    METADATA_FILE,
+    PROOF_FILE,
+    PUBLISHED_LABELS_FILE,
+    REGISTRATION_FILE,
+)
 from facechain.media.dataset.link import BatchLink
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.published_model import PublishedModel
@@ -68,7 +74,7 @@ from facechain.system.files.temporary import remove_leftovers_of_all_hosts
 from .authors_folder import AuthorsFolder, NoList, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
 from .authors_model import with_model
-from .data_set_files import claim_folder, holds_fetched, save_texts
+from .data_set_files import claim_folder, has_edited_registration, holds_fetched, save_texts
 from .fetch_nodes import FetchNodes
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
@@ -372,6 +378,8 @@ async def _fill(
             wanted = [image for image in wanted if image.stem in chosen or image.stem in files.earlier]
         await _remove_gone(nodes, gone, files)
         saved = await _save_proof(folder / PROOF_FILE, batch, nodes)
+        if await in_thread(has_edited_registration, folder, registration_of(saved)):
+            await in_thread(changes.save, REGISTRATION_FILE)
 
         def texts_for(names: Mapping[str, str]) -> FetchedTexts:
             rows = list(read_metadata(folder))

@@ -1,6 +1,7 @@
 """A fetched folder passes its audit, a second fetch keeps what its user added, and its proof restores it."""
 
 import asyncio
+import json
 import shlex
 import shutil
 from itertools import permutations
@@ -120,6 +121,19 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(image_
     assert saved.endswith("-changes/images/00000000.png")
     assert list(read_metadata(FACES)) == rows
     assert card.read_bytes().endswith(b"-->\n\n## Our notes\n")
+
+
+@pytest.mark.parametrize("edit", [{"note": "checked by us"}, {"terms": "ours"}, {}])
+def test_second_fetch_saves_an_edited_registration_file(image_node, client, edit):
+    batch, file = register(image_node, BATCH, 1), FACES / "registration.json"
+    client.fetch(batch.group, FACES)
+    registered = file.read_bytes()
+    content = json.loads(registered) | {"link": "https://example.org/earlier"} | edit
+    file.write_text(own := json.dumps(content, sort_keys=True, separators=(",", ":")) + "\n")
+    warnings = client.fetch(batch.group, FACES).warnings
+    assert file.read_bytes() == registered
+    assert len(warnings) == len(edit)
+    assert [path.read_text() for path in Path(f"{FACES}-changes").glob("*")] == [own] * len(edit)
 
 
 def test_stopped_fetch_says_where_it_saved_the_readers_version(image_node, client, caplog):
