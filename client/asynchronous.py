@@ -940,9 +940,7 @@ class AsyncNodeClient:
         wanted = subject if isinstance(subject, Path) else _read_id(subject)
         return await save_images(self.api, wanted, key, folder, trusted=self._trusted)
 
-    def events(
-        self, *, statement: bytes | None = None, from_height: int | None = None
-    ) -> AsyncGenerator[Event]:
+    def events(self, *, statement: Id | None = None, from_height: int | None = None) -> AsyncGenerator[Event]:
         """Yield a `TipEvent` for each block, a `ReceiptEvent` for each of its statements, and the node's other events.
 
         The client reconnects if the connection breaks, and then reports the blocks and reorganisations that it has
@@ -958,12 +956,15 @@ class AsyncNodeClient:
         """
         if from_height is not None and not (type(from_height) is int and from_height >= 0):
             raise UsageError(f"from_height must be a whole number that is not negative, not {from_height!r}")
+        wanted = None if statement is None else _read_id(statement)
         return follow(
-            self.api, statement=statement, from_height=from_height, patience_seconds=self._patience_seconds
+            self.api, statement=wanted, from_height=from_height, patience_seconds=self._patience_seconds
         )
 
 
 def _read_id(given: Id) -> bytes:
+    if not isinstance(given, str | bytes | bytearray | memoryview):
+        raise UsageError(f"an id must be bytes or a string of hex digits, not {given!r}")
     return read_digest(given if isinstance(given, str) else given.hex())
 
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from facechain.media.files.image_finder import LeftOut
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
+    from .asynchronous import Id
     from .detecting import Detected
 
 
@@ -115,7 +116,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
             )
         )
 
-    def events(self, *, statement: bytes | None = None, from_height: int | None = None) -> Iterator[Event]:
+    def events(self, *, statement: Id | None = None, from_height: int | None = None) -> Iterator[Event]:
         """Yield the node's events until another thread closes the client; see `AsyncNodeClient.events`."""
         try:
             yield from self._iterate(self._client.events(statement=statement, from_height=from_height))

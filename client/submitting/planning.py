@@ -40,6 +40,7 @@ from facechain.media.dataset.file_list import FileList, FolderSummary
 from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.label_digest import without_digest
 from facechain.media.dataset.published_model import RISKS
+from facechain.media.errors import MarkError
 from facechain.media.marks.generator_model import Model, name_for_programs
 
 from .batch_splitting import records_per_part, split
@@ -157,9 +158,11 @@ def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> 
     """
     # A produced batch does not record who named its model, but `produce` has seen to that.
     stages = with_public_names(outbox, request.network, folder.stages, is_model_chosen=folder.micro_batch > 0)
-    folder = with_model(
-        replace(folder, stages=stages), None if request.model is None else Model.of(request.model)
-    )
+    try:
+        model = None if request.model is None else Model.of(request.model)
+    except MarkError as error:
+        raise UsageError(error.message).with_values_of(error) from error
+    folder = with_model(replace(folder, stages=stages), model)
     if (earlier := request.earlier) is None:
         folder = with_terms(folder, request.terms)
     else:  # empty terms only keep the earlier ones from being inherited

@@ -11,7 +11,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol, Self
+from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, FROM_PORTRAITS_TERMS, TERMS, trained_from
 from facechain.consensus.base.encoding import as_text
@@ -61,9 +61,9 @@ class Model:
             ).with_values(expected=f"a SHA-256 of {HASH_BYTES} bytes", got=f"{len(self.weights)} bytes")
 
     @classmethod
-    def of(cls, model: Self | str) -> Self:
+    def of(cls, model: Model | str) -> Model:
         """Return a `Model` unchanged, or make one from a name."""
-        return cls(name=model) if isinstance(model, str) else model
+        return model if isinstance(model, Model) else cls(name=model)
 
     @property
     def label(self) -> str:
@@ -142,6 +142,8 @@ def name_in(stage: AnyStage) -> str:
 
 def _check_text(field: str, text: str, max_bytes: int) -> None:
     problem = f"the model's {field} cannot be used"
+    if not isinstance(text, str):
+        raise MarkError(f"{problem}: it must be a string, not {text!r}")
     try:
         as_text(text, field, max_bytes=max_bytes)
     except DecodeError as error:

@@ -104,13 +104,24 @@ def test_result_has_the_json_of_its_command(command, client, image_node, tmp_pat
 
 @pytest.mark.parametrize(
     "argument",
-    [*({"wait": wait} for wait in (True, None, 1.0, -1, "soon")), {"timeout_seconds": "5"}, {"upload": "no"}],
+    [
+        *({"wait": wait} for wait in (True, None, 1.0, -1, "soon")),
+        *({"model": model} for model in (5, "", "x" * 200)),
+        {"timeout_seconds": "5"},
+        {"upload": "no"},
+    ],
     ids=str,
 )
 def test_bad_argument_saves_nothing(argument, client, tmp_path):
     with pytest.raises(UsageError):
         client.submit([PICTURE.data], key=SUBMITTER, **argument)
     assert not list((tmp_path / "d").rglob("batch.json"))
+
+
+@pytest.mark.parametrize("statement", [5, "abc", b"abc"])
+def test_events_refuse_what_is_not_a_statement_id(statement, client):
+    with pytest.raises(UsageError):
+        next(client.events(statement=statement))
 
 
 @pytest.mark.parametrize("saved", ["final", True, None, 1.0, -1])

@@ -214,7 +214,7 @@ async def test_a_node_tells_of_blocks_and_receipts(image_node: ApiThread) -> Non
     assert "tip" in {event.kind for event in found}
     async with (
         AsyncNodeClient(image_node.url) as node,
-        aclosing(node.events(from_height=0, statement=found[-1].id)) as stream,
+        aclosing(node.events(from_height=0, statement=found[-1].id.hex())) as stream,
     ):
         replayed = await first(stream, found[-1].height + 2)
     assert [event.height for event in replayed[:-1]] == list(range(found[-1].height + 1))
