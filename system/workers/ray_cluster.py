@@ -20,6 +20,8 @@ from .ray_trial import ConnectionFailure, try_connecting
 _OWN_CLUSTER: Final = "local"
 """The address with which Ray starts a new cluster. Given none, it would join one that `ray start` left running."""
 _FROM_OUTSIDE: Final = "use the port of Ray Client, as in --ray-address ray://HOST:10001"
+_ATTEMPTS: Final = 3
+"""How often Ray Client is asked for a session. Its server loses about one in ten to a race (Ray's issue 63202)."""
 _log: Final = logging.getLogger(__name__)
 
 
@@ -55,7 +57,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
             raise _cannot_connect(failure, address, origin)
     try:
         with _own_sigterm_handler():
-            ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
+            _init(cluster)
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
         failure = ConnectionFailure(kind=type(error).__name__, text=str(error))
         raise _cannot_connect(failure, address, origin) from error
@@ -67,6 +69,21 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         finally:
             with _own_sigterm_handler():
                 ray.shutdown()
+
+
+def _init(cluster: dict[str, Any]) -> None:
+    import ray
+
+    for attempt in range(1, _ATTEMPTS + 1):
+        try:
+            ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
+        except ConnectionAbortedError:
+            if attempt == _ATTEMPTS:
+                raise
+            _log.warning("the Ray cluster could not start a session; trying again")
+            ray.shutdown()
+        else:
+            return
 
 
 def _cannot_connect(failure: ConnectionFailure, address: str, origin: str) -> ConfigError:
