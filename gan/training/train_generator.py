@@ -5,7 +5,7 @@ RUN/dataset.json     the training data's counts and, unless the run is private, 
 RUN/stats.jsonl      one row of losses and speed per progress report
 RUN/losses.png       charts of those rows
 RUN/samples/*.png    grids of images from the weight-averaged generator, for fixed latents
-RUN/samples/stage.json   whether those may show training faces
+RUN/samples/stage.json   whether the grids may show training faces
 RUN/checkpoints/N/   generator.safetensors, train_state.pt and variety.json after N images
 RUN/tensorboard/     the same rows and grids as TensorBoard events
 RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
@@ -52,7 +52,7 @@ from facechain.gan.errors import ConfigError, PrivacyError
 from facechain.gan.faces.checkpoint_records import CONFIG_FILE, model_name
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.faces.generation import quantize
-from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE, verdict_on
+from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE, trained_sets
 from facechain.gan.faces.load_generator import file_digest
 from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
 from facechain.gan.model.checkpoints import (
@@ -85,6 +85,7 @@ from facechain.gan.training.dp.person_guarantee import (
 )
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.file_names import SAMPLES
@@ -113,7 +114,6 @@ DEFAULT_HOLDOUT_SHARE = 0.125
 ATTEMPT_OUTPUTS = (
     f"{EVENTS}/events.out.tfevents.*",
     f"{SAMPLES}/[0-9]*.png",
-    f"{SAMPLES}/{STAGE_FILE}",
     f"{CHECKPOINTS}/[0-9]*",
     LOSSES_FILE,
 )
@@ -462,7 +462,7 @@ class TrainingRun:
         samples = self._samples()
         grid = sample_grid(samples, columns=SAMPLE_COLUMNS)
         make_folders(self.folder / SAMPLES)  # the user may have deleted it
-        write_stages(self.folder / SAMPLES, (), verdict_on(load_generator(folder / GENERATOR_FILE)))
+        self._write_samples_verdict(folder / GENERATOR_FILE)
         write_file(self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png", grid)
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
@@ -470,6 +470,14 @@ class TrainingRun:
         self._has_few_faces = Distinctness.of(samples).is_low(self._real_distinctness)
         checks = {"share_of_real_faces": self._variety, FEW_FACES_KEY: self._has_few_faces}
         write_file(folder / VARIETY_FILE, canonical_json(checks))
+
+    def _write_samples_verdict(self, generator: Path) -> None:
+        """Record whether the grids may show training faces. The record may be published, so it names no data."""
+        with suppress(ExplainedError):  # a damaged file is replaced
+            if read_stages(self.folder / SAMPLES / STAGE_FILE):  # another command wrote images there
+                return
+        unfiltered = (UNKNOWN_DATA,) if trained_sets(load_generator(generator)) else ()
+        write_stages(self.folder / SAMPLES, (), GeneratorVerdict(unfiltered_data=unfiltered))
 
     def verdict(self) -> RunVerdict:
         """Judge the run by its last checkpoint and its statistics.

@@ -216,6 +216,13 @@ def test_samples_are_refused_while_the_run_trains_and_without_their_own_record(s
     said(WAYS[0].format("run/samples") + " --disclose unfiltered")
 
 
+def test_training_keeps_the_record_of_other_images_among_its_samples(said):
+    said(TRAIN)
+    said("generate --generator run --count 2 --out private/samples")
+    said(f"{TRAIN} --dp-epsilon 9 --out private")
+    assert "--disclose unfiltered" in said(WAYS[0].format("private/samples/00000000.png"), 5)
+
+
 def test_charts_of_clusters_get_the_verdict_on_their_faces(said):
     said(TRAIN)
     said(f"{TRAIN} --from run --out tuned")
