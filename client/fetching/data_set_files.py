@@ -99,13 +99,13 @@ def create_folder(folder: Path, registration: FolderRegistration, name: str) -> 
 def has_edited_registration(folder: Path, registration: FolderRegistration) -> bool:
     """Return whether a fetched folder's registration file has anything that `fetch` did not write into it.
 
-    The link and the batch's id may differ between two runs, and another writer may have worded the terms differently.
+    The link, the ids and the writer may differ between two runs, and with other parts or another writer, so may the terms.
     """
     if (named := read_registration(folder)) is None:
         return False
-    own = named
-    if (named.writer, named.parts) == (registration.writer, registration.parts):
-        own = replace(registration, batch=named.batch, link=named.link)
+    own = replace(registration, batch=named.batch, parts=named.parts, link=named.link, writer=named.writer)
+    if (named.writer, named.parts) != (registration.writer, registration.parts):
+        own = replace(own, terms=named.terms)
     return (folder / REGISTRATION_FILE).read_bytes() != encode_registration(own)
 
 
