@@ -125,7 +125,7 @@ def is_produced_chart(source: Source, name: str) -> bool:
     if (chart := "/".join(name.split("/")[-2:])) not in CHARTS:
         return False
     found = _recognize_in(source, source.names, name.removesuffix(chart))
-    return found is not None and found.is_produced
+    return found is not None and found.is_produced and found.is_certain
 
 
 def outermost(batches: Collection[BatchLocation]) -> tuple[BatchLocation, ...]:

@@ -176,6 +176,7 @@ def test_charts_are_left_out_only_in_a_produced_folder(faces: Path, tmp_path: Pa
         (folder / "clustering").mkdir(exist_ok=True)
         for name in ("clusters-pca.png", "other.png"):
             (folder / "clustering" / name).write_bytes(make_picture(9).data)
+    (faces / "batch.json").write_text("another program's file")
     archive = Path(shutil.make_archive(str(tmp_path / "batch"), "zip", batch))
     given, top = {"folder": (batch, batch), "parent": (batch.parent, batch), "zip": (archive, archive)}[form]
     with NodeClient() as node:
