@@ -33,7 +33,7 @@ if (exceptions := os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")) 
 
 MEMORY_FOLDER = Path("/dev/shm")
 MEMORY_BYTES_MIN = 6 * 2**30
-"""A whole run leaves 2 GiB, pytest keeps the last run, and a node wants 1 GiB free."""
+"""A whole run leaves about 4 GiB, pytest keeps the last run, and a node wants 1 GiB free."""
 
 
 def has_room_in_memory() -> bool:
