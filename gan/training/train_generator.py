@@ -74,7 +74,13 @@ from facechain.gan.model.efficientnet import weights_file
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.model.networks import parameter_count
 from facechain.gan.plots import loss_curves
-from facechain.gan.provenance_records import StageRecord, make_record, read_stages, write_stages
+from facechain.gan.provenance_records import (
+    StageRecord,
+    make_record,
+    read_stages,
+    stages_document,
+    write_stages,
+)
 from facechain.gan.training.dp.adjust_config import with_init
 from facechain.gan.training.dp.person_guarantee import (
     PersonGuarantee,
@@ -85,7 +91,7 @@ from facechain.gan.training.dp.person_guarantee import (
 )
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
-from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, VERDICT_FIELD, GeneratorVerdict
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.file_names import SAMPLES
@@ -473,11 +479,14 @@ class TrainingRun:
 
     def _write_samples_verdict(self, generator: Path) -> None:
         """Record whether the grids may show training faces. The record may be published, so it names no data."""
-        with suppress(ExplainedError):  # a damaged file is replaced
-            if read_stages(self.folder / SAMPLES / STAGE_FILE):  # another command wrote images there
-                return
         unfiltered = (UNKNOWN_DATA,) if trained_sets(load_generator(generator)) else ()
-        write_stages(self.folder / SAMPLES, (), GeneratorVerdict(unfiltered_data=unfiltered))
+        verdict = GeneratorVerdict(unfiltered_data=unfiltered)
+        path, record = self.folder / SAMPLES / STAGE_FILE, stages_document(())
+        with suppress(ExplainedError):  # a damaged file is replaced
+            if read_stages(path):  # another command wrote images there, so both verdicts count
+                record = read_document(path) or record
+                verdict = GeneratorVerdict.of_all([GeneratorVerdict.of_record(path.read_bytes()), verdict])
+        write_file(path, canonical_json(record | {VERDICT_FIELD: verdict.to_json()}))
 
     def verdict(self) -> RunVerdict:
         """Judge the run by its last checkpoint and its statistics.

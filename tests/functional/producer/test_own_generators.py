@@ -223,6 +223,14 @@ def test_training_keeps_the_record_of_other_images_among_its_samples(said):
     assert "--disclose unfiltered" in said(WAYS[0].format("private/samples/00000000.png"), 5)
 
 
+def test_the_record_of_built_in_faces_does_not_clear_a_runs_samples(said):
+    said("generate --count 1 --out run/samples")
+    before = json.loads(Path("run/samples/stage.json").read_bytes())
+    said(TRAIN)
+    assert "--disclose unfiltered" in said(WAYS[0].format("run/samples/000000008.png"), 5)
+    assert before.items() <= json.loads(Path("run/samples/stage.json").read_bytes()).items()
+
+
 def test_charts_of_clusters_get_the_verdict_on_their_faces(said):
     said(TRAIN)
     said(f"{TRAIN} --from run --out tuned")
