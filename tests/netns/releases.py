@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-PREVIOUS_RELEASE: Final = "ddb51e8b64d5f621a95e99ab2c876876830c1684"
-"""The commit of 0.15.0. Each release updates it."""
+PREVIOUS_RELEASE: Final = "e8d7bb13861a1621890f139258828097c0f5c52b"
+"""The commit of 0.16.0. Each release updates it."""
 
 
 def old_release(repository: Path, folder: Path) -> Path | None:
