@@ -85,7 +85,8 @@ def test_exiftool_finds_no_metadata(tmp_path):
     )
     groups = {"in": set(), "out": set()}
     for file in json.loads(found.stdout):
-        groups[file["System:FileName"].partition(".")[0]] |= {key.partition(":")[0] for key in file}
+        tags = file.keys() - {f"XMP-facechain:{PROPERTY}"}
+        groups[file["System:FileName"].partition(".")[0]] |= {tag.partition(":")[0] for tag in tags}
     assert groups["in"] >= {"GPS", "ICC_Profile", "MPImage2"}
     structure = {
         "SourceFile",
