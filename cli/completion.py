@@ -1,7 +1,5 @@
 """`facechain completion` prints a script with which a shell completes commands, options and file names."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import click

@@ -7,8 +7,6 @@ click prints all options of a command as one list, and describes a number in its
 `--help` shows a whole page. Where that is longer than one screen, `-h` shows only what is usually needed.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys

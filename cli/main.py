@@ -4,8 +4,6 @@ A subcommand's module is imported only when that subcommand runs, so that `facec
 longer than starting Python and click.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

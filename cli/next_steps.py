@@ -5,8 +5,6 @@ depends on whether the user has a network of their own, a test network, or nothi
 an error's class and code, and by the kind of its steps.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

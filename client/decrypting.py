@@ -7,8 +7,6 @@ The node is not trusted: statement signatures, file hashes and the pixel hashes
 of the decrypted images are all checked here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence

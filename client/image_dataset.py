@@ -1,7 +1,5 @@
 """Loads a produced or fetched batch for training, as a sequence that PyTorch's `DataLoader` accepts."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable, Mapping, Sequence

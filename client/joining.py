@@ -5,8 +5,6 @@ against the id that the operator gives. Without an id, the operator must confirm
 report.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -9,8 +9,6 @@ keeps the midstate of the first 128 bytes needs one compression per nonce.
 Source: ``docs/protocol.md``, section "Blocks".
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass, field, replace
 

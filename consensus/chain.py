@@ -18,8 +18,6 @@ from the store on demand (see :mod:`.header_tree_node`).
 Source: ``docs/protocol.md``, section "Fork choice".
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Container
 from dataclasses import dataclass

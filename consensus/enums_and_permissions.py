@@ -7,8 +7,6 @@ and each uses up one of its author's sequence numbers.
 Source: ``docs/protocol.md``, section "Statements".
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from types import MappingProxyType
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ kept in memory. Headers far below the tip are read on demand through the :class:
 node's store implements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Protocol, overload

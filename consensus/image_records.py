@@ -6,19 +6,14 @@ each. :class:`Records` extracts single records, Merkle leaves and inclusion proo
 Source: ``docs/protocol.md``, section "Records".
 """
 
-from __future__ import annotations
-
 import struct
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.base.merkle import Tree, inclusion_proof, leaf_hash, root
 from facechain.consensus.base.short_repr import short_repr
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 RECORD_BYTES = 70
 NO_CLUSTER = 0xFFFF

@@ -7,8 +7,6 @@ Source: ``docs/protocol.md``, section "Latents". SHAKE-256 is FIPS 202; the sum 
 has the Irwin-Hall distribution (mean 6, variance 1).
 """
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from array import array

@@ -7,8 +7,6 @@ checkpoints, minimum work, ``max_reorg``) are node configuration and are not her
 Source: ``docs/protocol.md``, section "Genesis and parameters".
 """
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import dataclass, field, fields, replace
 from enum import IntEnum

@@ -15,8 +15,6 @@ pixels in another file.
 Source: ``docs/protocol.md``, section "Record index".
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@
 Source: Bitcoin's compact form (`arith_uint256::SetCompact`), restricted to one encoding per target.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -11,8 +11,6 @@ same moment. A rotated key passes its usage on, or rotation would lift the limit
 Source: ``docs/protocol.md``, section "Version 2".
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self

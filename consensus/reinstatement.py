@@ -7,8 +7,6 @@ state records from which height on they count. The rule itself is in :mod:`.role
 Source: ``docs/protocol.md``, section "Version 3".
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -12,8 +12,6 @@ block interval on by default, so that an idle miner works for at most a tenth of
 Source: "ASERT Difficulty Adjustment Algorithm (aserti3-2d)", Bitcoin Cash upgrade specification 2020-11-15.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from .proof_of_work import bits_to_target, target_to_bits

@@ -7,8 +7,6 @@ from the next block on. A proposal can also reinstate what was withdrawn, which 
 Source: ``docs/protocol.md``, sections "State transition", "Version 2" and "Version 3".
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 

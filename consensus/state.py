@@ -11,8 +11,6 @@ stays visible for ever.
 Source: ``docs/protocol.md``, section "State".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from types import MappingProxyType

@@ -9,8 +9,6 @@ the state root.
 Source: ``docs/protocol.md``, section "State transition".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from types import MappingProxyType

@@ -9,8 +9,6 @@ but another leaf.
 Source: ``docs/protocol.md``, section "Statements".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 

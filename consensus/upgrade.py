@@ -9,8 +9,6 @@ late approval cannot bring back an upgrade that was cancelled.
 Source: ``docs/protocol.md``, sections "State" and "State transition".
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Container
 from dataclasses import dataclass

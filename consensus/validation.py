@@ -7,8 +7,6 @@ A failure that may resolve itself, such as an unknown version or a timestamp in 
 Source: ``docs/protocol.md``, section "Validity".
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from types import MappingProxyType

@@ -14,8 +14,6 @@ Someone who registers a file's hash before its author does can keep that file fr
 Source: ``docs/protocol.md``, section "Requests about files".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

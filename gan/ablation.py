@@ -5,8 +5,6 @@ different seeds. A difference between variants counts only if it is clearly larg
 seeds of one variant. With short training runs, few differences are that large.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing

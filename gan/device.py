@@ -1,7 +1,5 @@
 """Choose the device (CPU or GPU) and the floating-point precision for training and rendering."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -3,8 +3,6 @@
 The command line prints such an error's message and ends with its exit code.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.system.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
 from facechain.system.errors import ExplainedError

@@ -1,7 +1,5 @@
 """Opens the generator that a user chose. Importing this module loads neither NumPy nor PyTorch."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Read JSON files, such as a training run's results, with a size limit, and write JSON in one canonical form."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

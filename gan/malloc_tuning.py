@@ -5,8 +5,6 @@ zeroes it again for the next layer. This takes up to a tenth of the running time
 opposite setting (`node/base/malloc_tuning.py`).
 """
 
-from __future__ import annotations
-
 from facechain.system.resources import KEEP_FREED_MEMORY as SETTINGS
 from facechain.system.resources import M_TRIM_THRESHOLD, set_malloc_options
 

@@ -1,7 +1,5 @@
 """Says where the notes of a producer go: to the logger `facechain.gan`, unless a command prints them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass

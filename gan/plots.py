@@ -3,8 +3,6 @@
 Every chart is as wide as the text of a printed page, and has the resolution that journals ask for.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Importing this module loads neither NumPy nor PyTorch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -7,8 +7,6 @@
 Describing is a step of its own, so that a caller can refuse a batch before a certificate or a model is loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Makes a batch of faces from Python, as `facechain produce --no-submit` does."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from dataclasses import replace

@@ -6,8 +6,6 @@ Each step writes `stage.json` next to its output, with the records of all earlie
 so that any output can be submitted by itself. docs/formats.md describes the format.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 These commands must read a batch's faces and not its charts, and must not write over the records of a run or a batch.
 """
 
-from __future__ import annotations
-
 from pathlib import Path, PurePosixPath
 from typing import Final
 

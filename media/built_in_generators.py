@@ -5,8 +5,6 @@ which needs them for the terms of use. The released wordings of data cards do no
 their text must never change.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final

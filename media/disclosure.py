@@ -4,8 +4,6 @@ The command's `--disclose KIND`, Python's `disclose=[...]` and the HTTP paramete
 `client.submitting.gate` has the check for each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Defines the errors raised while working on an image or marking it as AI-generated."""
 
-from __future__ import annotations
-
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.system.errors import ExplainedError
 

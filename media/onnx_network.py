@@ -8,8 +8,6 @@ that. A program that imports `onnxruntime` earlier must set `ORT_DISABLE_TELEMET
 can then only turn off the later events.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

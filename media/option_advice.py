@@ -3,8 +3,6 @@
 An error is raised with the command's spelling. The client and the node call `spelled_for` before they pass it on.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from facechain.consensus.base.steps import AdviceText, Step

@@ -4,8 +4,6 @@ Its sums are exact, so every processor gives the same pixels. The package `node`
 reads the generator's file as data, and runs it only if it has the known hash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from itertools import count, islice

@@ -1,7 +1,5 @@
 """Tells whether a stopped node has a configured peer, from which it could fetch blocks again after a repair."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

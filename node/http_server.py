@@ -3,8 +3,6 @@
 This module assembles the aiohttp application, and starts and stops it together with its background tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

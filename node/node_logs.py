@@ -4,8 +4,6 @@ Repeated warnings are rate-limited, and the file can be reopened for tools such 
 is reserved for a command's data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

@@ -4,8 +4,6 @@ It is written for the operator of the only copy. Each advice begins with the ste
 what cannot be made again. `docs/recovery.md` has the same steps at length.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, Self
 

@@ -4,8 +4,6 @@ While the node accepts connections, `node.json` in the data directory holds its 
 network. systemd is told that the node is ready once that file is written.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -5,8 +5,6 @@ peer connections and the miner in one task group. The chain and the mempool are 
 `ChainWriter`. `Node` is also the interface (`NodePort`) through which the API and the miner reach the rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Chooses the certificate authorities that an HTTPS client trusts."""
 
-from __future__ import annotations
-
 import os
 import platform
 import ssl

@@ -3,8 +3,6 @@
 The directory holds private keys, so its folders are created with owner-only permissions (0700).
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from dataclasses import dataclass

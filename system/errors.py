@@ -3,8 +3,6 @@
 Their base class, `ExplainedError`, is also the base of the errors of `media` and `gan`.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.base.exit_codes import (
     GOT_CHARACTERS_MAX,
     ErrorWithValues,

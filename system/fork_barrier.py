@@ -1,7 +1,5 @@
 """Locks that a fork waits for, so that a child does not inherit another thread's half-finished work."""
 
-from __future__ import annotations
-
 import os
 import threading
 from typing import Final

@@ -1,7 +1,5 @@
 """Looks for signs of an NVIDIA GPU, and recognises its failures in the messages of PyTorch and ONNX Runtime."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

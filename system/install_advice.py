@@ -4,8 +4,6 @@ facechain is on no package index. A command that names it could therefore fetch 
 commands name only the packages that facechain needs, and the Python that is running.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from contextlib import suppress

@@ -14,8 +14,6 @@ systems other than Linux, this module has no effect.
 
 # ruff: noqa: PTH116 - this runs for every new file, and paths as objects would double the time
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

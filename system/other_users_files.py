@@ -1,7 +1,5 @@
 """Lets root read a file whose path an untrusted user has chosen, or could redirect. Only root may call these functions."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -4,8 +4,6 @@ psutil does most of the work. Where Linux's `/proc` exists, it answers two quest
 started, and which files it has open.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Finds and handles the signals of the running system. Windows has only a few, and its event loop handles none."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

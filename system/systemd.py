@@ -4,8 +4,6 @@ The protocols are those of sd_notify(3), sd-daemon(3) and systemd.exec(5). Outsi
 set, and nothing here has an effect.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

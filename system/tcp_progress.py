@@ -4,8 +4,6 @@ These counters show whether a slow transfer is still making progress. The progra
 it receives only whole messages, and megabytes of what it sends can wait in buffers.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

@@ -1,7 +1,5 @@
 """`facechain checkpoint` lets administrators sign blocks as final, so that no reorganisation can replace them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

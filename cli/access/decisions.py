@@ -1,7 +1,5 @@
 """Checks and submits the administrators' proposals and approvals, for the commands that sign several at once."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from facechain.cli.common.concerns import advise

@@ -1,7 +1,5 @@
 """`facechain view` creates viewers' keys, grants access to encrypted batches, and decrypts their images."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

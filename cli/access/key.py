@@ -1,7 +1,5 @@
 """`facechain key` creates, lists, exports, imports, links and rotates signing keys. It never prints a private key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """`facechain role` proposes, approves, lists and proves roles. Administrators change roles by voting on the chain."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING

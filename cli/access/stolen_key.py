@@ -1,7 +1,5 @@
 """The commands that recover from a stolen key: `role revoke-stolen`, `role trace` and `reinstate`."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Final
 

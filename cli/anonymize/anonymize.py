@@ -1,7 +1,5 @@
 """`facechain anonymize` writes copies of photographs in which every face is replaced with a synthetic one."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import astuple
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The options of `facechain anonymize` that choose how faces are found, and how unreplaced ones are covered."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

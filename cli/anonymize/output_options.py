@@ -1,7 +1,5 @@
 """The options of `facechain anonymize` that choose the size, format and quality of its results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Prints what `facechain anonymize` has done, and how the output folder compares with its record."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """Runs `facechain anonymize` with a person's corrections, and with `--review` serves the page for making them."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

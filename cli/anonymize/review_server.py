@@ -7,8 +7,6 @@ The page shows original photographs, so three things guard it:
 - A request that a browser attributes to another website is refused, unless it only opens the page.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import tempfile

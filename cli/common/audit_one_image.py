@@ -1,7 +1,5 @@
 """Audits an image, which means verifying its registration, for `facechain attest`."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

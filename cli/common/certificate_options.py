@@ -5,8 +5,6 @@ certificate that `facechain certificate new` saves in the data directory, or els
 settings name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

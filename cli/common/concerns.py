@@ -1,7 +1,5 @@
 """Prints the warnings and next steps of the administrators' commands, on stderr."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.cli.terminal_text import next_lines

@@ -3,8 +3,6 @@
 The `role` commands use these synchronous wrappers around `client.submitting.confusable_key_names`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name

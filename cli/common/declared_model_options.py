@@ -1,7 +1,5 @@
 """Options that name the model which generated the images that a command marks or registers."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from pathlib import Path

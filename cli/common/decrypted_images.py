@@ -1,7 +1,5 @@
 """Downloads and decrypts the images for `facechain view show`, and formats the result."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Reports the failed files at the end of a command that processes many files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Waits for `--wait final`, after a command's statements have been mined."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from functools import partial

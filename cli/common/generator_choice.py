@@ -1,7 +1,5 @@
 """The options that choose a generator and what it draws, which `generate` and `produce` share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Parses 32-byte hashes, ids and keys that are given in hexadecimal on the command line."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ A passphrase comes from the passphrase file, else from FACECHAIN_PASSPHRASE, els
 terminal. It is never an argument, because other users of the machine could read it there.
 """
 
-from __future__ import annotations
-
 import os
 import string
 import sys

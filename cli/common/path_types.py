@@ -4,8 +4,6 @@ Shells leave a tilde alone after `=` and in variables, so these types expand it.
 that Tab should offer files.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final

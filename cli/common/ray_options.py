@@ -1,7 +1,5 @@
 """The options that choose whether a command computes on this machine or on a Ray cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

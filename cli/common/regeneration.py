@@ -4,8 +4,6 @@ If the image's batch is public, its random seed is fetched from a node. That see
 of the seed that the signed registration contains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property, partial

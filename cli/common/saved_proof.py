@@ -1,7 +1,5 @@
 """Saves the proof file of `facechain audit --proof`, which proves that an image is registered or that it is not."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.consensus.audit.combine_registrations import Result

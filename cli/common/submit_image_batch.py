@@ -1,7 +1,5 @@
 """Submits a batch of images to a node and reports the progress, for the commands `submit` and `produce`."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress

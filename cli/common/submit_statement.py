@@ -1,7 +1,5 @@
 """Signs one statement, submits it and prints its receipt, for commands such as `retract` and `role propose`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial

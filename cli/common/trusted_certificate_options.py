@@ -1,7 +1,5 @@
 """Options that name the certificate authorities trusted for signatures and time stamps on C2PA manifests."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import wraps

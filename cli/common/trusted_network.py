@@ -1,7 +1,5 @@
 """Resolves `--trust-network`, a network's id, genesis file or link, and creates a client that trusts that network."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ The value of `--watermark` is optional, and an image or folder may follow the op
 therefore taken as its value only if it names a kind of watermark.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each block is a copy of the validator's newest block with a different nonce, and breaks exactly one rule.
 """
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Defines `facechain demo`, which tries out facechain on a local network, cleans up and prints a JSON summary."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from dataclasses import asdict

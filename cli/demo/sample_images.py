@@ -3,8 +3,6 @@
 The block heights and hashes on the sheet are read from a node, not from the producer's folder.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The demo starts the same commands and processes that a user would. Every value t
 from them, and everything that it says about the chain comes from the nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

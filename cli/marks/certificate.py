@@ -1,7 +1,5 @@
 """`facechain certificate` creates trial certificates, and checks whether a certificate can sign C2PA manifests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """`facechain compliance` checks a registered batch against the EU's Code of Practice on marking AI content."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """`facechain mark` writes copies of images with a signed C2PA manifest that declares them AI-generated."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """`facechain read` shows the manifests, labels and watermarks in an image file, without contacting a node."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING

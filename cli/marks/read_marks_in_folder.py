@@ -1,7 +1,5 @@
 """Implements `facechain read` for a folder or zip archive, with a result for each image and one exit code."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`facechain node token` creates, lists and revokes named tokens for programs that use a node's API."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The work is done in `facechain.node.maintenance`. `verify` and the commands that
 run while a node uses it, and name that node's process.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack, contextmanager
 from functools import partial

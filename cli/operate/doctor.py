@@ -1,7 +1,5 @@
 """`facechain doctor` finds problems with a node's installation, files, settings and connections, and suggests how to fix them."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """`facechain network` creates, signs and shows genesis files. Its `upgrade` commands are in `network_upgrade`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import time

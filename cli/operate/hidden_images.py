@@ -1,7 +1,5 @@
 """`facechain node picture` lets an operator stop their own node from showing particular images, batches or text."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """`facechain mine bench` measures the hash rate of each mining backend on this machine."""
 
-from __future__ import annotations
-
 import os
 import time
 from typing import TYPE_CHECKING, Any

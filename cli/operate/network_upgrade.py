@@ -1,7 +1,5 @@
 """`facechain network upgrade` lets administrators schedule a new protocol version, or cancel the upgrade."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import click

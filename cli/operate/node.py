@@ -3,8 +3,6 @@
 `node start` turns its options into settings, loads the genesis file and the keys, and calls `run_node`.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """`facechain node blocks` lists a node's newest blocks, or shows and checks one block."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

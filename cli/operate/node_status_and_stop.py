@@ -1,7 +1,5 @@
 """`facechain node status` shows the state of a running node, and `facechain node stop` shuts it down."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any

@@ -3,8 +3,6 @@
 The commands call the node's HTTP API. Those that change something need the node's admin token.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 import click

@@ -10,8 +10,6 @@ A witness may have a data directory of its own, without a store. There, the vote
 This module needs both the client and the node's internals, so it lives above them, with the commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace

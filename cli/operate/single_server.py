@@ -1,7 +1,5 @@
 """`facechain network init --single-server` prepares a data directory, and says what to keep safe."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from typing import TYPE_CHECKING

@@ -8,8 +8,6 @@ It needs both the client and the node's internals, so it lives above them, with 
 it: `node start` passes the API the function `register` and a `MarkingClients`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,7 +1,5 @@
 """Formats a checked proof that an image is not registered, as JSON and as text."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from facechain.client.auditing.image.evidence_json import checks_json, reasons_json

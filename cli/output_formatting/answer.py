@@ -15,8 +15,6 @@ did not pass, and then the registration. `--verbose` adds rows and tables, and t
 An `Answer` is complete before any of it is printed, and its `result` gives both the first word and the exit code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Formats the result of an audit as text. The result itself is decided in `client.auditing`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

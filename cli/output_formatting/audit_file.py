@@ -4,8 +4,6 @@ An existing file is appended to, so that a repeated command audits only the imag
 only for the bytes that it was about, so it is matched by the file's hash as well as by its name.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ It detects the encoding, delimiter, columns and line ending, so that new results
 format. It never writes to the file.
 """
 
-from __future__ import annotations
-
 import codecs
 import csv
 import io

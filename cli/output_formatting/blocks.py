@@ -1,7 +1,5 @@
 """Formats a list of blocks, and one checked block, as text and as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

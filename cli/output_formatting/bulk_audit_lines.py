@@ -3,8 +3,6 @@
 CSV cells are escaped, so that a spreadsheet never evaluates a file name as a formula.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """Formats the results of `facechain cluster`, as JSON and as text."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns, facts, plain

@@ -1,7 +1,5 @@
 """Formats the report of `facechain compliance` as text."""
 
-from __future__ import annotations
-
 import textwrap
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Formats the entries of `facechain list`. No text from the node starts a line, so none can pose as an entry."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Words the statements that the audit of a data set makes: what is proven, what was not checked, and what is complete."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Formats the results of `facechain detect` as text."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence

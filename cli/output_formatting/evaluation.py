@@ -1,7 +1,5 @@
 """Formats the result of `facechain evaluate`: the well-known figures first, then their caveats, then all the rest."""
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING, Final
 

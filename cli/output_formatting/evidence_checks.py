@@ -1,7 +1,5 @@
 """Formats the checks that were run on a proof, for `--verbose`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import columns

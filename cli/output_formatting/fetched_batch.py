@@ -1,7 +1,5 @@
 """Words the answer of `facechain fetch`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Collects what the audits of a set's images have found, so that the set's answer hides no caution of any image."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING

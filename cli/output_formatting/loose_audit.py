@@ -1,7 +1,5 @@
 """Formats the audit of the images of a data set that are in no batch folder, as text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 

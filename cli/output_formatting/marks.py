@@ -1,7 +1,5 @@
 """Formats the manifests, labels and watermarks of one image as text, for `facechain read`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

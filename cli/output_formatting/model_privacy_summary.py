@@ -5,8 +5,6 @@ which attacks on the model succeeded. These are unverified claims. Details that 
 `facechain privacy-report` are counted but not shown.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.display import counted

@@ -1,7 +1,5 @@
 """Words the rows of `--verbose` on how images were made: their model, training data, privacy and release filter."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Formats the privacy report of a training run: its verdict, what limits that verdict, and then the details."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import columns, facts

@@ -6,8 +6,6 @@ Where the images of a set differ, each value gets a row with the number of its i
     model   2 of 3 images: faces-v2
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Formats a checked role proof, which shows whether a key had a role at a given height, as JSON and as text."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, Self
 

@@ -1,7 +1,5 @@
 """Formats what `facechain verify` found out about a signed detection result, as JSON and as text."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Formats the receipt of a submitted batch as text, and the plan of a dry run in the same layout."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.output import columns, facts, plain

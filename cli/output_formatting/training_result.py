@@ -1,7 +1,5 @@
 """Formats the result of `facechain train` as text, in the layout of a receipt."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.cli.common.output import facts

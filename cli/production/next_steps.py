@@ -1,7 +1,5 @@
 """Ends each command between `train` and `report` with the next one, ready to paste."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path

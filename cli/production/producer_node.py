@@ -1,7 +1,5 @@
 """The options and the log of `facechain produce --every`, which keeps making and registering batches."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress

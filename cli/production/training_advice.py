@@ -1,7 +1,5 @@
 """Turns the end of a training run into the command that the user can run next."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import contextmanager

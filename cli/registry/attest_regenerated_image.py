@@ -1,7 +1,5 @@
 """`facechain attest` regenerates a registered image, and records on the chain that the pixels matched."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The command resolves its arguments, and then takes one of three routes: one imag
 works" in `client/README.md` follows them into the library.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads the arguments of `facechain audit`, and audits a list of them. Each result is printed as soon as it is known."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """Prints or saves the results of `audit` and `verify` for a set or a list, and sums them up in one exit code."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The options of one `facechain audit`, and the steps that its three routes share."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The lines on single images are printed while the audit runs. The answers are onl
 the same data set can still change the verdict.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

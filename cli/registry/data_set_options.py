@@ -1,7 +1,5 @@
 """The options `--subset` and `--exact` of `audit` and `verify`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import click

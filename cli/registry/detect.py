@@ -1,7 +1,5 @@
 """`facechain detect` checks whether an image is marked or registered as AI-generated, and who claims so."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING

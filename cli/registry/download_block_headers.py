@@ -1,7 +1,5 @@
 """`facechain headers` downloads and verifies block headers, so that proof files can be checked against them offline."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 

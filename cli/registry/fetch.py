@@ -1,7 +1,5 @@
 """`facechain fetch` gets a published batch as a data set, from a node or from its proof file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

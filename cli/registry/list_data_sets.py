@@ -1,7 +1,5 @@
 """`facechain list` shows the published data sets of a node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import click

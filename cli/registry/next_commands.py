@@ -1,7 +1,5 @@
 """Builds the commands that `audit` and `verify` suggest, with the user's own options, so that they work as they stand."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field

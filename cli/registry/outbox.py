@@ -1,7 +1,5 @@
 """`facechain outbox` lists and drops the batches that were submitted from this data directory."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 

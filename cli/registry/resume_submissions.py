@@ -1,7 +1,5 @@
 """Implements `facechain submit --resume`, which sends the registrations that are still waiting on this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, replace

@@ -3,8 +3,6 @@
 It can withdraw a batch, one of its images, or a provenance stage (a recorded step, such as training).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

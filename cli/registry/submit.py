@@ -1,7 +1,5 @@
 """`facechain submit` signs a batch of images and sends it to a node. An interrupted submission can be resumed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Implements `facechain submit --upload-only`, which uploads the files of an already registered batch."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 

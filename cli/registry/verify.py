@@ -1,7 +1,5 @@
 """`facechain verify` checks a proof file or a signed detection result offline, without contacting a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

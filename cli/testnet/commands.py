@@ -1,7 +1,5 @@
 """Defines the `facechain testnet` commands and their output. `TrialNetwork` manages the node processes."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -4,8 +4,6 @@ The `testnet` commands, the demo and the tests all control networks through `Tri
 change in testnet.json, so that several commands can work on the same network.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

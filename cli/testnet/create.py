@@ -4,8 +4,6 @@ The keys have no passphrase, because they are worthless outside the test network
 0700.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import time

@@ -3,8 +3,6 @@
 It has a key and a data directory of its own, so that it never competes with the user for a sequence number.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path

@@ -17,8 +17,6 @@ A scenario is a TOML file. It is checked completely before any node starts:
 The other steps are "kill" (SIGKILL), "restart", "freeze" (SIGSTOP) and "thaw" (SIGCONT). Each takes `nodes`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

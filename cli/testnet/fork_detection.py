@@ -3,8 +3,6 @@
 The number of requests grows with the logarithm of a fork's depth, so the comparison can run every second.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ The network can then be split by making the hosts drop each other's packets. Thi
 hosts that `simulated_hosts` creates, and removes hosts that earlier networks left behind.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator, Sequence

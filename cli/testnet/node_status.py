@@ -1,7 +1,5 @@
 """Defines the snapshot of one test network node that a status poll returns."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@
 the nodes are made to ban each other instead. The other implementation is in `namespaces`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterable, Sequence

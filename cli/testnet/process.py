@@ -4,8 +4,6 @@ A process is identified by its PID, start time and command line, so that an unre
 PID is never signalled.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -11,8 +11,6 @@ The namespaces have names, so that a killed node keeps its address and its parti
 removed explicitly. Containers would start slowly, and need a daemon and images.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

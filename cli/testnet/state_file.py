@@ -3,8 +3,6 @@
 `testnet down` deletes paths on the basis of this file, so its content is checked strictly when it is read.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator, Mapping

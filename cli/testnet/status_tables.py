@@ -1,7 +1,5 @@
 """Formats a test network's branches and nodes as tables that fit the terminal, as plain rows, or as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

@@ -4,8 +4,6 @@ The node with the higher number opens each connection, so that two nodes never d
 time.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from enum import StrEnum

@@ -3,8 +3,6 @@
 They end up there whenever a command runs in a shell that still has the network's `export` line.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Auditors accept a new administrator only through a checkpoint that a quorum of t
 retires the old key before it can sign that checkpoint, so the old key has to stay in office until it has voted.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 

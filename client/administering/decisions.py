@@ -1,7 +1,5 @@
 """Submits several proposals or approvals of one administrator, and reports how each decision stands."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

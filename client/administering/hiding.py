@@ -1,7 +1,5 @@
 """Asks a node what its operator means by the hash or id that is to be hidden, or shown again."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection

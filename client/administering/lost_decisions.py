@@ -5,8 +5,6 @@ repeated if a later one from this data directory says the same, or if the chain 
 that is itself lost is named once that batch is back.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Hashable, Iterable, Sequence
 from contextlib import suppress

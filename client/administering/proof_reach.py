@@ -4,8 +4,6 @@ A block can be final although they do not. The chain counts the votes of the pre
 an auditor accepts only those of administrators whom an earlier checkpoint has introduced.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Works out what an administrator wants to reinstate, and builds the proposals for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -5,8 +5,6 @@ therefore also name the key of a rotation that waits in the mempool. A rotation 
 only in the next block, so the search is repeated until it finds no new key.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 

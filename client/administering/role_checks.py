@@ -3,8 +3,6 @@
 The functions return warnings with their advice, and raise RefusedError where the harm would be hard to undo.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.errors import RefusedError

@@ -4,8 +4,6 @@ A thief can move the key's roles to a new key, again and again, so the search fo
 that still waits in the mempool. The node's answers are not verified: administrators use their own nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Self

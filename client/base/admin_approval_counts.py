@@ -4,8 +4,6 @@ A decision takes effect only once enough administrators (a quorum) have approved
 administrator's approval does not show that: it only says that the approval is in a block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

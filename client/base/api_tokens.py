@@ -1,7 +1,5 @@
 """Finds the tokens that authenticate a client to a node's API, and lets code without asyncio query a node."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Bridges blocking code and asyncio: runs blocking functions from coroutines, and coroutines from blocking code."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import os

@@ -1,7 +1,5 @@
 """Downloads a batch's attached files in pieces."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING

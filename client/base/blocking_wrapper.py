@@ -1,7 +1,5 @@
 """Builds a blocking client from an asynchronous one, which then runs on an event loop in a background thread."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager

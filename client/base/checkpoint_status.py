@@ -5,8 +5,6 @@ depend only on the chain, so all administrators choose the same ones. It also de
 for another branch can still get enough votes to count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import zip_longest

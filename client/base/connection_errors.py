@@ -3,8 +3,6 @@
 The causes covered are a poor connection, a proxy, a TLS certificate and a node that is down.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Chooses a client's default node and data directory, in the same way as the commands do."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -5,8 +5,6 @@ blocks from the API, and the events for blocks and their statements come from th
 last one reported shows a reorganisation. The other events are passed on as they arrive.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping

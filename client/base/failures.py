@@ -5,8 +5,6 @@ The choice rests on the error's `code`, and never on its message. The codes that
 that cannot be sent.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final
 

@@ -5,8 +5,6 @@ with such a number would keep the lost one from coming back, and the lost batch'
 brought the blocks back instead, the new statement would be dropped, and its key listed as signing twice.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind

@@ -1,7 +1,5 @@
 """Parses hashes that users type or paste."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Parses a node's responses about images: registrations and perceptual hash matches. They are not verified here."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Self

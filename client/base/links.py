@@ -1,7 +1,5 @@
 """Makes and reads the names by which people pass a batch on: its link, its id, and the start of its id."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

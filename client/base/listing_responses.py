@@ -3,8 +3,6 @@
 The listings come without proofs, so they are meant for browsing and not for audits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Self

@@ -1,7 +1,5 @@
 """Asks a node for its newest blocks, as `facechain node blocks` and `facechain node status --verbose` list them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from .responses import Fields

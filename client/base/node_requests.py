@@ -4,8 +4,6 @@ If a response has a `Retry-After` header, the request is retried for a time that
 methods for the individual routes are in the module `low_level_client`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

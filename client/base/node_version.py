@@ -3,8 +3,6 @@
 An older node may ignore requests to keep files unpublished or to erase them, so nothing is signed for it or sent to it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ TLS runs inside the tunnel, so the proxy sees neither the token nor any image. N
 because a badly escaped password can appear in any part of it.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 from contextlib import suppress

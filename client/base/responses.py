@@ -4,8 +4,6 @@ Missing or mistyped fields raise `AnswerError`, because the server at the addres
 fields are ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 This module decides when to retry a request, how large a request may be, and where a download resumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

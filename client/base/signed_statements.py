@@ -1,7 +1,5 @@
 """Lists the mined statements of one key, on the node's word."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ aiohttp's errors are turned into plain `OSError`s here, because they carry the r
 token and the proxy's password.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ssl

@@ -3,8 +3,6 @@
 The answer is not verified, so it never affects the result of a check.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any

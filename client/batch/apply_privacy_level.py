@@ -1,7 +1,5 @@
 """Applies the submitter's privacy choice to a batch: nodes serve its image files openly, encrypted, or not at all."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Reads the fields of a produced batch's batch.json, and checks the type of each."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Says which files of a batch would be registered and which only attached, before anything is signed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

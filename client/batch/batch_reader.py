@@ -5,8 +5,6 @@ archive of either. Every image is decoded and hashed here, and the hashes stored
 against the results. torch is not needed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress

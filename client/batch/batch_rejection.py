@@ -1,7 +1,5 @@
 """Defines `BatchRejected`, and versions of the folder and zip readers of `system.files` and `media.files` that raise it."""
 
-from __future__ import annotations
-
 import os
 import zipfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reads, decodes and hashes the images of a batch. Small images are decoded in bulk, with the same results."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A record's file hash identifies the file that nodes store, so for an encrypted b
 encrypted file. The format is defined in `keys.image_encryption`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice

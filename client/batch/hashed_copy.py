@@ -4,8 +4,6 @@ The copy is a folder or zip archive that was fetched, or the one that its author
 has no file list, so this module can also write that list again.
 """
 
-from __future__ import annotations
-
 import io
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A request lists file paths or carries file contents, and the answer has each ima
 no errors. If it rejects an image or dies, the parent process examines the image itself.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys

@@ -3,8 +3,6 @@
 Images are grouped by size. Every omitted file is reported, and one error covers all damaged images.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import groupby

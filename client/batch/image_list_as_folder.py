@@ -1,7 +1,5 @@
 """Adapts a list of images, given as paths or bytes, to the `Source` interface from which batches are read."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the files of a published folder that stay attachments because its earlier version did not register them."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Opens the images that are to be registered as a batch: a folder, a zip archive or a single image file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

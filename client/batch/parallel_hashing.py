@@ -4,8 +4,6 @@ The results and their order do not depend on the number of threads and processes
 grouped.
 """
 
-from __future__ import annotations
-
 import io
 import json
 from collections import deque

@@ -1,7 +1,5 @@
 """Finds what the files of a batch say about themselves that could keep them from being published."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress

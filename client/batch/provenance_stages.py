@@ -4,8 +4,6 @@ Provenance consists of stages: steps in making the images, such as training the 
 to each other by short labels. The labels are replaced by statement ids as the stages are signed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

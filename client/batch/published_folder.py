@@ -1,7 +1,5 @@
 """Reads a folder that is published as it is: its images become the batch, and a file list names every file."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager

@@ -7,8 +7,6 @@ leaves in its output folder, or else by their labels or C2PA manifests.
 Photographs whose faces were only covered get a stage of their own, which names no generative model.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

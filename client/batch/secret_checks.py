@@ -1,7 +1,5 @@
 """Applies the check for secret files to a batch's images."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
 from functools import partial

@@ -1,7 +1,5 @@
 """Presents the shards of a folder as subfolders, so that their images are read and registered like loose files."""
 
-from __future__ import annotations
-
 import io
 import posixpath
 import threading

@@ -4,8 +4,6 @@ The title goes into the clustering stage, from which `media.dataset.title` reads
 of the model. A model is rejected if the images' C2PA manifests name a different one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ Reading Adobe's TrustMark watermark would need trained models. The value of a Tr
 taken from the manifest, but only if the pixel hash in that manifest matches the image.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ C2PA manifests, and from the list of watermarks (a "sidecar" file) that `facecha
 output folder. The user is warned about any watermark that a node will not be able to look up.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

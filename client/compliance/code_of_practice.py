@@ -5,8 +5,6 @@ evidence, and names a command that shows that evidence. docs/compliance.md says 
 the provider of the AI system.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from enum import StrEnum

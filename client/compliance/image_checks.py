@@ -4,8 +4,6 @@ The files come from the node or from a local folder. For a public batch, a file 
 exactly the registered one. For a batch whose files are not published, no image or copy is sent to the node.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, replace

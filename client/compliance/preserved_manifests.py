@@ -3,8 +3,6 @@
 This is measure 1.2 of the EU's Code of Practice on Transparency of AI-Generated Content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from pathlib import Path, PurePosixPath
 

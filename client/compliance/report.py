@@ -4,8 +4,6 @@ The check verifies the batch's registration and inspects a sample of its images.
 the Code's requirements, which are called "measures".
 """
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The signs are a self-made certificate, and a node address that the public cannot
 offline: no name is resolved and no server is contacted.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from typing import Final

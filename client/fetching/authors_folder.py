@@ -4,8 +4,6 @@ An existing folder that already has those files can be adopted instead. Only the
 added, at the top level. If the list is not available, the images get the standard layout of `fetch`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress

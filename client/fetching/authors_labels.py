@@ -1,7 +1,5 @@
 """Gets the labels that a batch's author has published: from the folder of an earlier run, or else from the node."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path

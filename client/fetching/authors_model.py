@@ -1,7 +1,5 @@
 """Gets the generator that a batch's author has published. The file is checked by its hash, and is never run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Prepares the folder of a fetched batch, and saves the files that describe it without destroying a user's text."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

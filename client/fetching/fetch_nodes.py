@@ -6,8 +6,6 @@ proof, shows it as withdrawn or erased. An existing file is deleted only if the 
 withdrawal or erasure.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace

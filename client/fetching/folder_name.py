@@ -1,7 +1,5 @@
 """Names the folder of a fetched batch after its title."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

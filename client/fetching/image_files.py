@@ -4,8 +4,6 @@ The files are the only state of a fetch. Each is written atomically and checked 
 interruption at any moment loses nothing. They are synced to disk together, before the final table is written.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

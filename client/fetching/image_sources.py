@@ -4,8 +4,6 @@ These are, in order: the folder itself, the files that the node holds, the built
 The peers come before the generator if that gives other bytes, as it does for files with Content Credentials.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Downloads the images and attachments of a file list to their paths, and verifies each file's hash."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial

@@ -3,8 +3,6 @@
 The copies go into a folder beside the fetched one, because an audit would call them foreign inside it.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Defines the result of fetching a batch."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path

@@ -10,8 +10,6 @@ is still recognised.
 
 # ruff: noqa: PTH102, PTH106, PTH108, PTH112, PTH123, PTH208 - paths as objects would double the time for small files
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

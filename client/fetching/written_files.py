@@ -10,8 +10,6 @@ lines, and truncate those files. The next fetch may then complete the files, but
 Source: ``docs/formats.md``, section "Written files".
 """
 
-from __future__ import annotations
-
 import json
 import os
 import struct

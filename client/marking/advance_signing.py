@@ -9,8 +9,6 @@ The statements use the key's next sequence numbers. If another program uses thos
 refuses the statements, and the images must be signed again.
 """
 
-from __future__ import annotations
-
 from itertools import count, groupby
 from typing import TYPE_CHECKING, Final
 

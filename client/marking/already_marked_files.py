@@ -4,8 +4,6 @@ Such a file is returned unchanged. It is queued for registration all the same, b
 reachable to say whether it was ever registered. It joins a batch only after a node has said that it was not.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

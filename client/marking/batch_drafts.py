@@ -1,7 +1,5 @@
 """Turns images that are queued for registration into an unsigned batch, and saves it for signing and sending."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Whatever has been queued is delivered without a further check, because a customer may already have the file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ derived from the whole request, including the original image. The disk alone the
 image.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import sqlite3

@@ -9,8 +9,6 @@ the first code and the last.
     outbox/marking/KEY/classified    those for which `composites` is complete; it may be missing
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

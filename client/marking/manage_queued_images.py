@@ -5,8 +5,6 @@ queues without opening that client, for the commands `outbox list`, `submit --re
 run while clients are open.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import closing, suppress

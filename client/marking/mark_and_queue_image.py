@@ -1,7 +1,5 @@
 """Does the blocking work of `MarkingClient.mark`: labels an image as AI-generated, and queues its registration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -13,8 +13,6 @@ The column `batch` of an image is the id of its batch's first image, or NULL unt
 image's own id, negated, for a file that was sent again unchanged and may therefore be registered already.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sqlite3

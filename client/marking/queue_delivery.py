@@ -9,8 +9,6 @@ The same images always get the same folder in the outbox, where batches are kept
 statement that the node already has is not sent again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -7,8 +7,6 @@ image is copied before it is deleted, and is never copied twice, so a crash lose
     outbox/marking/KEY/predecessors    the public keys that KEY has replaced, 32 bytes each
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Defines the tables of the SQLite database in which images wait to be registered once labelled as AI-generated."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ consulted first, and then a node. The file's own C2PA manifest is not consulted,
 that names the key.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress

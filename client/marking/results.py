@@ -1,7 +1,5 @@
 """The result types of `MarkingClient`: the marked file, and the receipt of its later registration."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 

@@ -13,8 +13,6 @@ watermark's number. The ranges of batches should therefore rarely overlap. So im
 take their numbers from a range reserved for them, called a "run", and no batch spans two runs.
 """
 
-from __future__ import annotations
-
 import secrets
 import sqlite3
 from pathlib import Path

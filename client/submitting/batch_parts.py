@@ -1,7 +1,5 @@
 """Asks a node about a registered batch: its parts, their records, and the details of its stages."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal

@@ -3,8 +3,6 @@
 This module does no I/O; `statement_sender` signs and sends the statements.
 """
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

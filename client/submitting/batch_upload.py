@@ -4,8 +4,6 @@ A failure is noted in the result and not raised, because the registration stands
 steps are still tried, unless the line is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace

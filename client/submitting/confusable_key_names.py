@@ -4,8 +4,6 @@ A key gets its name in an administrator's proposal to grant it a role. The modul
 defines how the name is written there.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError, UsageError

@@ -4,8 +4,6 @@ These are the steps 5 to 8 of `Submitter.send`. A resumed batch and a marking cl
 can be repeated, so an interrupted delivery is continued by running it again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Waits until statements are final, so that their proof files verify for anybody who has the genesis file."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final

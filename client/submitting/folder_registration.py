@@ -1,7 +1,5 @@
 """Notes a batch's registration in the folder that `facechain produce` wrote, so that a recipient can check it."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

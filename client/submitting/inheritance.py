@@ -1,7 +1,5 @@
 """Reads a submission together with the version that it replaces, from which it inherits what its author does not state."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ that links the two keys is therefore in the block before that height. The node's
 because they only decide which of the user's own keys signs the user's own queued images.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.responses import Fields, RoleHolding

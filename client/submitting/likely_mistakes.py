@@ -5,8 +5,6 @@ These checks only guard against the author's own mistakes. They therefore trust 
 and are skipped if the node does not answer.
 """
 
-from __future__ import annotations
-
 import glob
 import posixpath
 import re

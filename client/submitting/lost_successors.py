@@ -4,8 +4,6 @@ The new statement would overwrite the saved one, which is the only way to get th
 lose the rotation along with the batch, so the node may no longer know the successor.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread

@@ -1,7 +1,5 @@
 """Prepares a batch for submission without signing or sending it. A dry run consists of these steps alone."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial

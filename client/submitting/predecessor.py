@@ -5,8 +5,6 @@ user gave it. Before anything is signed, that id is replaced by the id of the pr
 node's answers are not verified.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Loads a batch from the outbox for sending, and defines what the steps of its delivery share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Finds out how much of a batch is public, and warns if that is more than its author wants to publish."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.submitting.batch_parts import stage_details

@@ -4,8 +4,6 @@ The outbox is asked first, because it works without a node, and knows whether a 
 kept back. This guards against the author's own mistakes, so the node's answers are not verified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

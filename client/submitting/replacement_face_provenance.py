@@ -6,8 +6,6 @@ batches are then listed as inputs in the statement that describes how the photog
 therefore checks that those batches are on the chain.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Defines `SubmitRequest`, which carries an author's choices from a command or a program to the outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

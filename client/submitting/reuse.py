@@ -7,8 +7,6 @@ and readers who already have the first link would get none.
 The node's answers are not verified, because they only decide whether the user signs again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

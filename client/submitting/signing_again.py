@@ -4,8 +4,6 @@ A node that is behind lacks statements that may be final elsewhere. Sending the 
 a new signature has a new sequence number, and would register the batch twice once the node has caught up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final

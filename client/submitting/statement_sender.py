@@ -8,8 +8,6 @@ author. Each key numbers its statements. If another statement takes a number mea
 is signed again, as are those that refer to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

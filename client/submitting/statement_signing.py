@@ -4,8 +4,6 @@ A signature is valid on one network only, so the node's network is first checked
 genesis.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from functools import partial

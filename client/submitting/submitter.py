@@ -4,8 +4,6 @@ Each batch is first saved in the *outbox*, a queue on disk, and then signed and 
 producer and the Python client all call `Submitter.send`, from which the whole order can be read.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

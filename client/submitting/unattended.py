@@ -1,7 +1,5 @@
 """Registers the batch folders of a producer that nobody watches, and that repeats a submission until it succeeds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Checks the arguments with which a program says how long to wait, before anything is saved or signed."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from facechain.client.base.errors import UsageError

@@ -16,8 +16,6 @@ while a restored miner waits for its peers. Only the operator can release a key 
 and the blocks that those made final are then given up.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

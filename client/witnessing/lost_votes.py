@@ -4,8 +4,6 @@ A key that has voted for a block which the chain lacks does not vote again. The 
 node has it. Otherwise the operator must give it up (`cli.operate.recovery`), and with it the promise that it was final.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import CheckFailedError

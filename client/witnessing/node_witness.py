@@ -8,8 +8,6 @@ On a single server, the administrator's key has one more task: it gives the publ
 cannot do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import asynccontextmanager, suppress

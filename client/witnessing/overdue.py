@@ -1,7 +1,5 @@
 """Finds out why a registration that the node reports as overdue is not final, for `doctor` and `--wait final`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.base.steps import Command, Step

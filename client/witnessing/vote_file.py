@@ -7,8 +7,6 @@ contradict it. An incomplete last line was never signed and is discarded.
     votes/abandoned/KEY-NETWORK.jsonl    the same, for votes that the operator has given up with their blocks
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ block once enough later blocks are built on it. Its only state is the chain and 
 so it can be stopped at any time. If the node becomes unreachable, the witness waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack, aclosing

@@ -6,8 +6,6 @@ the missing one would sort. One root hash commits to all the lists, so none can 
 establish that this root belongs to the right chain.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass
 from typing import Final, Self

@@ -5,8 +5,6 @@ Such a file may come from anyone and is untrusted until :mod:`.verify_absence` h
 Source: ``docs/formats.md``, section "Proof of absence".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Self
 

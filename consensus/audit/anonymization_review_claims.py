@@ -10,8 +10,6 @@ case, and further pairs that list the exceptions by the first digits of their pi
 Nodes do not check these claims.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections import Counter

@@ -3,8 +3,6 @@
 Programs read these sentences as the `headline` of the JSON output, and signed results contain them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -8,8 +8,6 @@ It does not show which other images were withdrawn or erased one by one. Those l
 Source: ``docs/formats.md``.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ The parts name their group, whose id is a hash of their records. No consensus ru
 can put it on a statement. A set of parts counts only if its records give the id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

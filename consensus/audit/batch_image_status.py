@@ -5,8 +5,6 @@ The same pixels can be in several batches, and their oldest registration decides
 The author of a later batch can withdraw the image too, but only from that batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from .combine_registrations import Result, result_of

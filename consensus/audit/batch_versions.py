@@ -10,8 +10,6 @@ predecessor, a file list or a published generator is identified by the id of its
 Source: ``docs/formats.md``, section "Versions".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -9,8 +9,6 @@ Evidence from another branch is never called invalid, because an honest node can
 Source: ``docs/protocol.md``, section "An auditor's chain".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

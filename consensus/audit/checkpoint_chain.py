@@ -11,8 +11,6 @@ newest link that it has verified (:class:`SeenLink`).
 Source: ``docs/protocol.md``, section "Links".
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Auditors use this after verifying evidence, and a node uses it to describe its o
 same answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

@@ -7,8 +7,6 @@ invent a reinstatement nor leave out a withdrawal that followed one.
 Source: ``docs/formats.md``, section "Proof of registration".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ The author declares this in the statement that records the training of its model
 refers to that statement. Nodes do not check the claim when they validate blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final

@@ -8,8 +8,6 @@ trusts, such as its own block headers.
 Source: ``docs/trust.md``, section "The checks".
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ This module verifies nothing. Call it only for :class:`Evidence` that :func:`.ev
 accepted, whose checks cover the facts reported here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -9,8 +9,6 @@ its author's key was reported as compromised. The sentences that state a result 
 Source: ``docs/check.md``, section "Audit".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 

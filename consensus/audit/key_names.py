@@ -5,8 +5,6 @@ register images, so the administrators approved the name and the role together. 
 names are allowed, and which could be confused with each other.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 `not_found_reliability.why_lacking_blocks` says when that is the case.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 

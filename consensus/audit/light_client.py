@@ -11,8 +11,6 @@ authorised producer that commits to a false state deceives it for as long as tha
 Source: ``docs/protocol.md``, section "Light clients".
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Both are details of provenance stages. They are the author's claims, and no consensus rule checks them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final

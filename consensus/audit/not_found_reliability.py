@@ -5,8 +5,6 @@ image). Both require that the node knows every registration. A node that is sync
 another network may lack some, and the audit then says that it cannot tell.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -14,8 +14,6 @@ the genesis. Otherwise the anchor is the node's tip.
 Source: ``docs/formats.md``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -6,8 +6,6 @@ A piece is a byte string, or the number of an earlier one that it repeats, count
 byte strings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Three modules combine these checks. :mod:`.evidence_verification` verifies that 
 :mod:`.verify_absence` that it is not, and :mod:`.role_and_header_files` that a key has a role.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each problem becomes a :class:`Reason` with a severity and a sentence for the us
 a verified proof (:class:`.provenance.Provenance`) or from a node's own chain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum

@@ -6,8 +6,6 @@ Both may come from anyone, so they are untrusted until checked, by :func:`verify
 Source: ``docs/protocol.md``, sections "State proofs" and "Light clients".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, Self

@@ -4,8 +4,6 @@ The file contains no signatures or proofs, so it must never be accepted from any
 links and proof of work only to detect corruption.
 """
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import dataclass
 from typing import Final, Self

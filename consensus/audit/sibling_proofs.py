@@ -4,8 +4,6 @@ Such proofs have the same bytes, except for the record and its counts, so only t
 shortcut never rejects: anything unusual is left to `judgement.judge`, which stays the definition.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple, Self

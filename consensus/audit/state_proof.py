@@ -6,8 +6,6 @@ be established separately, for example by the light client in :mod:`.light_clien
 Source: ``docs/protocol.md``, section "State proofs".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Self
 

@@ -7,8 +7,6 @@ auditor can confirm that its newest block is on the real chain, for example from
 Source: ``docs/formats.md``, section "Proof of absence".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -3,8 +3,6 @@
 `json` continues until the stack is full, so the memory that a document can take would depend on `ulimit -s`.
 """
 
-from __future__ import annotations
-
 import json
 from itertools import accumulate
 from typing import Any, Final

@@ -12,8 +12,6 @@ library. One that treats mixed-order keys differently would cause a chain split,
 Source: RFC 8032; Chalkias, Garillot, Nikolaenko, "Taming the many EdDSAs" (2020).
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -12,8 +12,6 @@ fields, so a new field needs a new version of the encoding.
 Source: MessagePack specification; ``docs/protocol.md``, section "Encoding".
 """
 
-from __future__ import annotations
-
 import msgpack
 
 from .errors import DecodeError

@@ -4,8 +4,6 @@ The validation modules raise these errors. The node reads a rule's `permanent`, 
 to decide whether to retry, to penalise the peer and to remember the block as invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """The exit codes of all commands, and the base classes of the errors that end a command with one of them."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, Self
 

@@ -1,7 +1,5 @@
 """SHA-256, plain and with a tag for domain separation. Each tag is defined in the module that uses it."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

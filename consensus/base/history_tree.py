@@ -7,8 +7,6 @@ proving each take O(log n) reads. The caller keeps track of the number of leaves
 of its blocks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from .kv import MissingNode, Nodes

@@ -5,8 +5,6 @@ in-memory `Overlay` on top of it, and return a `Delta` that the store applies, o
 meaning of the keys and values is defined in :mod:`facechain.consensus.state`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

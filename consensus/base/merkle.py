@@ -6,8 +6,6 @@ with the chain is in :mod:`.history_tree`.
 Source: RFC 6962 section 2.1 (trees), RFC 9162 section 2.1 (the same trees, with verification algorithms).
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Final

@@ -4,8 +4,6 @@ The `repr` that a dataclass generates shows every field in full, which for a bat
 include the bytes of images. This one shows chosen attributes only, and counts what a collection contains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sized
 from dataclasses import is_dataclass
 from enum import Enum

@@ -5,8 +5,6 @@ ledger key identifies an author on the chain, and a node key identifies a node t
 different types and share no purpose. Key files and passphrases are handled in ``node.keys``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import lru_cache

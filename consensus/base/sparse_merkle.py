@@ -14,8 +14,6 @@ Empty subtrees are not stored. With uniformly distributed keys, one change takes
 and changes made together share the upper nodes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left
 from collections.abc import Mapping

@@ -9,8 +9,6 @@ would keep only its words. So does an error's attribute `advice`, which is alway
 returns the step that was assigned to it.
 """
 
-from __future__ import annotations
-
 from enum import Flag, auto
 from typing import Any, Self
 

@@ -7,8 +7,6 @@ without their dot: 151 is Unicode 15.1.
 Source: the Unicode Character Database, versions 14.0 to 17.0.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from functools import cache

@@ -4,8 +4,6 @@ The prior turns random numbers into a latent vector, the painter network draws a
 attributes such as age ("steering values"), and the enlarger network scales the face up.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Final, cast
 

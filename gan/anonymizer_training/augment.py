@@ -3,8 +3,6 @@
 The random changes teach the probe to cope with small, misaligned and badly lit faces.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 import cv2

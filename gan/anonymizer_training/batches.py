@@ -4,8 +4,6 @@ This module decides how often each training face is sampled, and converts the sa
 `training_steps` describes the networks that are trained on them: the probe, the painter and the enlarger.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Exports the trained networks that replace faces in photographs, as a folder of ONNX files for the anonymiser."""
 
-from __future__ import annotations
-
 import io
 import json
 import warnings

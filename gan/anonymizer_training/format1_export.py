@@ -4,8 +4,6 @@ Such a run has other networks, and has a model only if it reached its end. It ca
 trained further, but what it has learned can be exported in format 1, which `anonymize --weights` runs.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ They are only loaded and exported, never trained. The names and order of their l
 checkpoints, and so cannot change.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final, cast
 

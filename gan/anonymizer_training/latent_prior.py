@@ -5,8 +5,6 @@ range give odd faces, such as a mouth mixed with a microphone. So a small networ
 to where the vectors of real faces with the wanted pose, age and so on lie (flow matching, Lipman et al. 2023).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, cast
 

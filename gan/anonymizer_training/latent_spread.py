@@ -9,8 +9,6 @@ which clash with the photograph. In a run with `--perceptual`, a face recogniser
 they are damped.
 """
 
-from __future__ import annotations
-
 from typing import Final, cast
 
 import numpy as np

@@ -3,8 +3,6 @@
 `training_steps` combines the losses. Faces are in colours relative to their skin, as `batches` makes them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -12,8 +12,6 @@ Faces are 48 x 40 pixels. Painted colours are differences from the skin's colour
 as easy to paint as common ones.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final, cast
 

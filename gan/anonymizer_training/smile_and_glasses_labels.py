@@ -5,8 +5,6 @@ image gradients learns from these examples, and labels all other faces. The netw
 attributes (`Probe`) is later trained on the labels, which evens out part of their noise.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath

@@ -3,8 +3,6 @@
 The folder also gets sample images and a JSON summary of the training run.
 """
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Callable, Mapping

@@ -7,8 +7,6 @@ The random numbers of a step depend only on the seed and the step's number, so a
 result as an uninterrupted one.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping

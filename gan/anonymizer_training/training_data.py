@@ -4,8 +4,6 @@ Two kinds of data set are supported. The photographs of the FairFace data set ar
 detector. Face crops that are already aligned like those of the CelebA data set are used as they are.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -12,8 +12,6 @@ The networks are trained in three stages, in this order:
 The module `losses` defines the losses. All randomness of a step comes from the random number generator that it is given.
 """
 
-from __future__ import annotations
-
 from typing import Final, cast
 
 import numpy as np

@@ -5,8 +5,6 @@ micro-batches through the same selection as new ones, and so gives the batch of 
 to disk. Instead each line has a checksum, and the run goes on from the first micro-batch that fails it.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ the folder. If the result is the same batch, its files replace the damaged ones,
 link stay valid. No other file is changed.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ It has paths, hashes and options, and no images or weights. It is saved as JSON 
 to Ray's workers in the same form. Its fields have no defaults, so that a forgotten one is an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path

@@ -9,8 +9,6 @@ The last bit of a floating-point network may still differ between types of proce
 therefore does not prove fraud.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol

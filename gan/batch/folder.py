@@ -4,8 +4,6 @@ The folder is built under a temporary name, synced and then renamed. An incomple
 name, even after a power cut.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import shutil

@@ -1,7 +1,5 @@
 """Writes the folder of `facechain generate`: the images, their table, their provenance records and their terms."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Keeps a batch's pixels in a file, so that memory does not grow with the number or size of its images."""
 
-from __future__ import annotations
-
 import math
 import tempfile
 from collections.abc import Iterator, Sequence

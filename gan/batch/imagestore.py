@@ -5,8 +5,6 @@ An object's name is its SHA-256 in hex, and its path is `HEX[0:2]/HEX`. Every re
 
 # ruff: noqa: PTH103, PTH120, PTH123 - paths as objects would double the time of a small image
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib

@@ -1,7 +1,5 @@
 """Puts the generator's file into a batch folder, from where `submit` uploads it. Nothing else of a run is read."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from pathlib import Path

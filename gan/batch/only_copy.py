@@ -7,8 +7,6 @@ of other generators, of Content Credentials or of published labels. `produce` th
 Whether a batch may be deleted also depends on what was delivered, so `client.submitting.upkeep.deletion` decides that.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ even if the GPU is much faster. Their files go into the folder that is being bui
 fails. They are copied to the image store only after it has succeeded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, replace

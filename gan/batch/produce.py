@@ -5,8 +5,6 @@ beside the batch folder, and each step works on a few at a time. They can also b
 node is contacted. The caller submits the folder afterwards.
 """
 
-from __future__ import annotations
-
 import importlib
 import secrets
 from collections.abc import Callable, Sequence

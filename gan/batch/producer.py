@@ -8,8 +8,6 @@ This is what `facechain produce` does apart from reading options and talking to 
 If the process ends anywhere in that statement, the same statement goes on with the same seed and images.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Build the provenance of a batch of images: a record of each step, such as generating or filtering them."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

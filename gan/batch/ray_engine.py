@@ -5,8 +5,6 @@ times if its worker dies. A worker keeps its generator, and its filter that reje
 task to the next. It builds that filter from the data set itself, so real faces never enter Ray's object store.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress

@@ -10,8 +10,6 @@ Each step is idempotent: generating continues where it stopped, a complete folde
 not sent what it already has. After a kill, a power cut or a temporary failure, the step is simply repeated.
 """
 
-from __future__ import annotations
-
 import errno
 import gc
 import posixpath

@@ -5,8 +5,6 @@ all the people of the private batches. Dropped candidates are replaced by later 
 only once the batch is written. The producer asks both before and after.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

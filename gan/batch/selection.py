@@ -4,8 +4,6 @@ Duplicates are dropped. So are images that resemble a training face, which the r
 person has several images and one of them is dropped, all of them are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace

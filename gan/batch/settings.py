@@ -4,8 +4,6 @@ To add a setting, add a field here and set it in `producer_options.producer_setu
 whole object. An option that changes a batch's images belongs in `ProduceOptions` instead, which is saved with a run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 A source knows its model's records, the terms on which its images may be used, and how that model saw real faces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace

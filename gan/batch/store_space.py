@@ -1,7 +1,5 @@
 """Estimates, before a batch is generated, whether the copies of its images will fit into a local image store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -8,8 +8,6 @@ The folder exists until the batch has been delivered, and is locked while a proc
 seed of a private batch. A continued run keeps its generator and its seed, even if that was random.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator, Mapping

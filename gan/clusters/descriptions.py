@@ -1,7 +1,5 @@
 """Describe clusters by their size and their representative image, and by apparent age, sex and pose if those are known."""
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Iterable, Sequence

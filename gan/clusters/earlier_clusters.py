@@ -1,7 +1,5 @@
 """Read the clusters that `produce` or `cluster` saved, and sort other images into them."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ The probe also estimates the skin's colour and the direction of the light. Both 
 are neither formed nor described by them.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -5,8 +5,6 @@ downloaded weights and no real face. For pixels, Euclidean distance in this spac
 components that are mostly noise.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 from typing import Any, Protocol

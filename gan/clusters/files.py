@@ -1,7 +1,5 @@
 """Write a clustering to disk: its model, each image's label, and charts."""
 
-from __future__ import annotations
-
 import hashlib
 import warnings
 from collections.abc import Mapping, Sequence

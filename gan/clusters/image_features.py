@@ -4,8 +4,6 @@ A row depends only on its own image and has at most 12 KB. Callers can therefore
 chunk, and need not keep the images.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -5,8 +5,6 @@ a sample of the points. Callers must limit the number of threads to get reproduc
 bits of a sum depend on how it is split between threads.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from enum import StrEnum

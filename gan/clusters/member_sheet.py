@@ -1,7 +1,5 @@
 """Draw the sheet that shows each cluster's representative face, beside a few of its typical members."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Final

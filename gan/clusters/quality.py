@@ -1,7 +1,5 @@
 """Measure how well clusters are separated: silhouette score, Davies-Bouldin index and inertia."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Sort a set of images into earlier clusters, and compare the shares that the two sets have in each cluster."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

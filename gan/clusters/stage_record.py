@@ -1,7 +1,5 @@
 """Build the record of the clustering stage, which goes on the chain with a batch's provenance."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Cluster the images of a folder, a zip archive or a NumPy file, with only one large image in memory at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path

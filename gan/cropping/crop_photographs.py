@@ -7,8 +7,6 @@ A crop's file name depends on its own photograph alone, because that name can de
 differentially private run.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import re

@@ -5,8 +5,6 @@ little differently, which changes that hash. So if a whole photograph resembles 
 at the places of the earlier crops, and compared there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ Each face is aligned and scaled as in the CelebA data set, which is the framing 
 Whether a face is usable depends only on its own photograph.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -11,8 +11,6 @@ photograph that has no line, and a crop that has a line but no file was deleted 
 photograph that has changed gets further lines, of which the last counts.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import json

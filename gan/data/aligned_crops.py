@@ -4,8 +4,6 @@ In an aligned image, the eyes and the mouth are at the fixed positions that the 
 built-in generator expect.
 """
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from typing import Final

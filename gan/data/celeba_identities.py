@@ -3,8 +3,6 @@
 The original has no header, and a space between an image's file name and its person's number.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

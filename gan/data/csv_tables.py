@@ -3,8 +3,6 @@
 The header is recognised by the columns that the caller needs, so title rows may precede it.
 """
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Iterator, Mapping, Sequence

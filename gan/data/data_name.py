@@ -3,8 +3,6 @@
 The name of the folder may itself be confidential, so a new run uses a neutral name unless the user chooses one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Self

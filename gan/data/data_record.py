@@ -5,8 +5,6 @@ The record also lists the data of the runs from which this one descends, so that
 Source: ``docs/formats.md``, section "Training images".
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path

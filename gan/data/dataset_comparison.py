@@ -4,8 +4,6 @@ This also detects faulty splits in runs that record no file counts. Those runs c
 images and missed the identities in many tables, so a person could be both trained on and held out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

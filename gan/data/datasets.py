@@ -4,8 +4,6 @@ A `FaceSet` has each distinct image once, in a fixed order, and records whom eac
 (`digest`) identifies the exact data. `split_by_identity` sets some people aside for evaluation.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

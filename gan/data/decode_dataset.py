@@ -3,8 +3,6 @@
 Damaged images are collected, so that one error can name them all.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ A very large photograph is shrunk during decoding if its format allows that, and
 afterwards.
 """
 
-from __future__ import annotations
-
 import math
 import warnings
 from collections.abc import Callable

@@ -6,8 +6,6 @@ loss does not allow for. Here, two files are merged only if they have the same p
 pixels. Both are determined from each file alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Images with a known framing need no face detector, because the aligned crop is at the same place in each.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ and mouth, and was fitted to the built-in generator's portraits by `tests/bench/
 weaker than a face detector, but its errors average out over a set of images, which is all that `framing_check` needs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path

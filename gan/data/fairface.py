@@ -4,8 +4,6 @@ The data set is a folder or zip with the images in `train/` and `val/`, and a ta
 for race is read only so that results can be reported by group.
 """
 
-from __future__ import annotations
-
 import cmath
 import hashlib
 import re

@@ -5,8 +5,6 @@ whose result depends on the framing first measures where the faces lie, in a sam
 of an image counts, because the commands use no more.
 """
 
-from __future__ import annotations
-
 import cmath
 import hashlib
 import math

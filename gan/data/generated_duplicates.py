@@ -5,8 +5,6 @@ coarse grids of mean colours are compared first. That misses no pair, because av
 difference (Jensen's inequality). Only these grids stay in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

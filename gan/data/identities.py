@@ -7,8 +7,6 @@ If the evidence is unclear, the images stay unnamed and the user gets a warning.
 photographs of one person into both the training and the held-out set.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import defaultdict

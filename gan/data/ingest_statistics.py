@@ -4,8 +4,6 @@ The counts are saved with a training run, in `dataset.json`. File names must not
 never include one.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Spelling, leading folders and the suffix may differ. If several rows match an im
 used.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ A table is named `metadata` or `labels`, and is CSV or JSON Lines. Each column g
 `datasets` cannot load mixed ones.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import math

@@ -3,8 +3,6 @@
 The order and names of the files determine a data set's digest, so they change only with new `ReadingRules`.
 """
 
-from __future__ import annotations
-
 import os
 import zipfile
 from collections.abc import Callable, Iterable, Iterator

@@ -5,8 +5,6 @@ may then be one person, and a differential privacy guarantee per person covers o
 The check looks only at folder names, so it can find this problem but cannot rule it out.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence

@@ -3,8 +3,6 @@
 Counting such a cell as a person would overstate how many people a data set shows.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final

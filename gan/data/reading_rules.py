@@ -4,8 +4,6 @@ They decide what a training run learns, and which images it holds out. A run the
 data later uses them again: the resumed run, its release filter and its reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from enum import IntEnum

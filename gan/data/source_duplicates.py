@@ -4,8 +4,6 @@ Images with identical pixels are detected under any file name. Images with merel
 only if their file names are equal, because comparing all pairs of a large set takes longer than decoding it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from pathlib import PurePosixPath

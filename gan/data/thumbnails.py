@@ -4,8 +4,6 @@ Clustering by pixels and the default release filter both work on principal compo
 those grows with the square of the number of pixels, while the leading ones describe only coarse shapes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -9,8 +9,6 @@ Anyone with the list could confirm that a given photograph was trained on. For t
 Source: ``docs/formats.md``, section "Training images".
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path

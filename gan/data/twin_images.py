@@ -4,8 +4,6 @@ A held-out image with a twin in training would flatter every measurement. The im
 sketches of their files, so the result does not depend on the resolution or the framing in which they are read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ check must happen here, because a batch keeps only the pixels, and later steps n
 metadata.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from contextlib import suppress

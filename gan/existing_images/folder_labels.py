@@ -4,8 +4,6 @@ A private batch is handed to others too. Its table therefore numbers the people,
 column that may have a name, a prompt or a seed. The author gets the complete table in a file of their own.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Finds the terms of use and the verdict that facechain recorded with images, so that a batch made from them keeps both."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import PurePosixPath

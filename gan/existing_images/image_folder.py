@@ -4,8 +4,6 @@ An image's index is its position among the folder's images. Of its file, only th
 would show them on white. People and labels come from the folder's tables and subfolders.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections.abc import Iterator, Mapping, Sequence

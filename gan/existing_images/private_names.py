@@ -3,8 +3,6 @@
 The batch's own table omits the names of files and people, and some labels (see `folder_labels`).
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Accuracy has a Wilson interval and macro-F1 a percentile bootstrap interval. Bot
 the images, not the choice of the model.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

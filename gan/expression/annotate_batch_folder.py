@@ -4,8 +4,6 @@ Reading the predictions checks that they still belong to the folder's images. Th
 are neither signed nor submitted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The caller passes the random number generator, so that a training step can be repeated exactly.
 """
 
-from __future__ import annotations
-
 import math
 
 import torch

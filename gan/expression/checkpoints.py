@@ -4,8 +4,6 @@ Weights are stored with reduced precision (see the module `quantization`). A cla
 after reading the file back, so it applies to the stored weights.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The seven expression classes of the FER2013 data set, in the order that every table and tensor uses."""
 
-from __future__ import annotations
-
 from typing import Final
 
 CLASSES: Final = ("angry", "disgust", "fear", "happy", "sad", "surprise", "neutral")

@@ -1,7 +1,5 @@
 """The configuration of an expression classifier and its training, with presets and JSON conversion."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Read faces that are stored as rows of grey levels in a CSV file, as in `fer2013.csv` and `icml_face_data.csv`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

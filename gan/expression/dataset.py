@@ -3,8 +3,6 @@
 The `labels` module interprets class names and splits.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping

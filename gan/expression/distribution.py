@@ -3,8 +3,6 @@
 No accuracy is reported, because a synthetic face has no true expression.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 Networks of different kinds err on different faces, so the mean is right more often than each of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

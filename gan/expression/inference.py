@@ -7,8 +7,6 @@ Batches of a fixed size run in parallel, each in float32 on one CPU thread, so t
 same numbers on any number of cores.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final

@@ -1,7 +1,5 @@
 """Load unlabelled faces for the expression classifier from image files, folders, zip archives and batch folders."""
 
-from __future__ import annotations
-
 import hashlib
 import zipfile
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ It supports `labels.csv`, FERPlus's `fer2013new.csv` and the usual folder layout
 and so is a table that contradicts an image's folder.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence

@@ -7,8 +7,6 @@ The paper has no trunk and takes the features from its generator. That would not
 no generator made.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from torch import Tensor, nn

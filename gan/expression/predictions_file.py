@@ -4,8 +4,6 @@ A batch folder may contain this file as off-chain metadata. Readers check it aga
 module does not need torch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

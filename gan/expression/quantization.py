@@ -4,8 +4,6 @@ Kernels and matrices are stored as float16 or int8. Int8 weights have one scale 
 `NAME.step`. Biases and normalisation parameters stay float32.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

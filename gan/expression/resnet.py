@@ -3,8 +3,6 @@
 The ImageNet weights are needed only to start training. A classifier's file contains all its weights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Self, cast
 

@@ -7,8 +7,6 @@ RUN/checkpoints/N/           expression.safetensors and train_state.pt after N t
 RUN/expression.safetensors   the checkpoint with the best accuracy on the validation images
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A step's random choices depend only on the seed and the step's number. A run tha
 therefore takes exactly the same steps as an uninterrupted one.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 The need cannot be read from a generator's file, so the first call runs alone while the process's size is watched.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final

@@ -8,8 +8,6 @@ The data set is named only if the run still has a checkpoint with the same hash.
 from another run with the same settings but different faces.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from dataclasses import replace

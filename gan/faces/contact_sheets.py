@@ -4,8 +4,6 @@ The captioned sheet follows figure 10 of the PPSA-GAN paper that this project im
 2024).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

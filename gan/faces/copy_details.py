@@ -1,7 +1,5 @@
 """Records in a generation stage that its files are copies with a border or another size, and reads that again."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -8,8 +8,6 @@ Several micro-batches run in parallel, as far as cores and memory allow.
 PyTorch is imported only for a generator that needs it, and not for one in an ONNX file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import time

@@ -1,7 +1,5 @@
 """Words the terms of use and the credit of generated images, for a folder that has no card."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self

@@ -1,7 +1,5 @@
 """Sizes the pool of workers that encode and describe generated images, and the pieces that it works on."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Final
 

@@ -4,8 +4,6 @@ Built-in generators and those of other programs have none that facechain could f
 differential privacy, apart from what its starting weights had learned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace

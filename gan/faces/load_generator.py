@@ -4,8 +4,6 @@ A generator is one of the two that ship with the package, a safetensors file tha
 ONNX file. PyTorch is imported only for safetensors files. No pickle is ever loaded.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ They are computed from real faces without noise, so ε does not cover them. A pr
 `operator-only` folder, in a `stage.json` of their own.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Final

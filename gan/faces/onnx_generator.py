@@ -4,8 +4,6 @@ The file maps latent vectors (N, D) to RGB images (N, 3, H, W) in [-1, 1]. It ma
 generator, which says so in its metadata, or any other generator that was exported.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import re

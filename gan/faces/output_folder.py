@@ -5,8 +5,6 @@ table, the terms and the stage file of the earlier run are then replaced, unless
 the terms for that purpose. Files without such a record are recognised by their exact layout.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

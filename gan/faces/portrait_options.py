@@ -1,7 +1,5 @@
 """The options, labels and codes of portraits. They are defined in `media.portraits`, because auditors need them too."""
 
-from __future__ import annotations
-
 from facechain.media.portraits.codes import portrait_codes
 from facechain.media.portraits.labels import GLASSES_ONE_IN, INFANTS, PortraitRequest, portrait_request
 from facechain.media.portraits.options import MAX_PER_PERSON, SAMPLING, PortraitOptions

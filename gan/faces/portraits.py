@@ -1,7 +1,5 @@
 """Gives programs the faces of the built-in generator `portraits`, one at a time and without files."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Renders a registered image again from its model, seed and index, and compares it with the registered pixels."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

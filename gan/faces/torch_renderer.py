@@ -1,7 +1,5 @@
 """Runs a generator that facechain trained with PyTorch, so that its pixels can be repeated."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import numpy as np

@@ -4,8 +4,6 @@ Real faces can be compared with generated ones only in that framing. A portrait 
 generator's file, and that of celeba-32 is fixed.
 """
 
-from __future__ import annotations
-
 import zipfile
 from collections.abc import Sequence
 from pathlib import Path

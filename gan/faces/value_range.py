@@ -4,8 +4,6 @@ An ONNX file does not state its range. Values in [0, 1] would give washed-out im
 ones. They are not rescaled, because every auditor would then have to make the same guess.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from pathlib import Path

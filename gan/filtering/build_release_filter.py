@@ -3,8 +3,6 @@
 The same data set always gives the same filter, so that all worker processes make the same decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import asdict, dataclass, field, replace

@@ -1,7 +1,5 @@
 """Joins the release filters of the data sets that a generator and the runs before it were trained on."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 

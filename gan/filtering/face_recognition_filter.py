@@ -4,8 +4,6 @@ The pixel filter in `release_filter` finds only near copies of a photograph. Thi
 views of the same person. Both are calibrated in the same way, and keep the training faces in memory only.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from functools import cache

@@ -5,8 +5,6 @@ filter decides for itself how much matters, at its own threshold. If only one of
 a mask or a border, the real faces also get the surroundings of the generated ones.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

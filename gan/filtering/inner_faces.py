@@ -4,8 +4,6 @@ The other comparisons of pixels see the whole image, so a new background hides a
 the oval from the brows to the mouth. It is in the same place in every image, namely where the real faces usually are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, Self
 

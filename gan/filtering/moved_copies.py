@@ -5,8 +5,6 @@ about one copy in eight, and no check of the framing can see that. So each image
 image that fits it best, and their fine detail is compared. Only the same photograph agrees that closely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ from its mirror image, as that face is from its nearest neighbour. Distances are
 thumbnails, in levels from 0 to 255. docs/benchmarks.md has the measured rates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

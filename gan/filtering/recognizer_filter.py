@@ -5,8 +5,6 @@ both sets of images show. It misses a copy that is noisy or has no detectable fa
 a threshold so high that only copies reach it. `facechain privacy-report` checks a finished set by the same rule.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

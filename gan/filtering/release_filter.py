@@ -10,8 +10,6 @@ and `face_recognition_filter` and `recognizer_filter` do better. Neither the thr
 is published, nor the decision for a single image.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

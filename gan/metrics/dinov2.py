@@ -5,8 +5,6 @@ exposed only as a function without gradients, and import rules keep training cod
 Its files are checked against their published hashes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from pathlib import Path

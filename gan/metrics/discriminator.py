@@ -8,8 +8,6 @@ the images are then used to find the threshold at which both kinds of errors are
 confusion matrix is counted on the other half.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

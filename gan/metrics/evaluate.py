@@ -1,7 +1,5 @@
 """Evaluate a generator against real faces with every metric of this package, and write `evaluation.json`."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, field, replace

@@ -3,8 +3,6 @@
 Nothing proves which generator made such images, so their evaluation has no provenance record and is never registered.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ of them but one confirm a guess of the last, so it is written only if the genera
 All other faces are named by a salted commitment. docs/formats.md lists the possible names.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Callable, Mapping

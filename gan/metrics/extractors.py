@@ -5,8 +5,6 @@ are read from a given path or from torch's cache, and are never downloaded. The 
 is `inception-torchvision`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

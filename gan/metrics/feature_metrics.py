@@ -5,8 +5,6 @@ density and coverage are computed by the package prdc. The Fréchet distance com
 `frechet.frechet_distance`, which the tests check against torch-fidelity.
 """
 
-from __future__ import annotations
-
 import io
 import warnings
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The metric is named after the network (`fd_efficientnet_lite0`) and is never cal
 comparable if the network, the number of images, the resizing or the data split differ.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ FID is defined with the TensorFlow weights of 2015, which are not on huggingface
 give similar but not identical results, so the metrics computed with them have different names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final

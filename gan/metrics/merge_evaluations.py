@@ -4,8 +4,6 @@ For example, the metrics of a slow feature network can be added later, measured 
 records its own sample size, so one document can hold the results of both evaluations.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -5,8 +5,6 @@ images, in percent of the pixel range. The paper reports it for one kind of pair
 it is measured for real-real, real-fake and fake-fake pairs, so that the values can be compared.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

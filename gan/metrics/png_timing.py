@@ -4,8 +4,6 @@ These are the nearest equivalents of the "encode" and "decode" times in Ul Ghani
 facechain implements.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """Measure a trained generator against held-out faces, and add the result to the run's provenance records."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Open a renderer for measuring a generator of any kind."""
 
-from __future__ import annotations
-
 from facechain.gan.device import CPU, Device
 from facechain.gan.faces.generation import DEFAULT_MICRO_BATCH, AnyGenerator, Renderer, default_micro_batch
 from facechain.gan.faces.onnx_generator import OnnxGenerator

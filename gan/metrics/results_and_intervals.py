@@ -1,7 +1,5 @@
 """The result type of all metrics, and functions for confidence intervals."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

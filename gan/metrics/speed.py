@@ -1,7 +1,5 @@
 """Measure a generator's rendering latency and throughput at several batch sizes."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from statistics import median

@@ -4,8 +4,6 @@ A training state holds only tensors and plain values, and is loaded with `weight
 written under a temporary name and then renamed, so a killed run leaves no half-written file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

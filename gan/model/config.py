@@ -3,8 +3,6 @@
 Ready-made configurations are in the module `presets`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

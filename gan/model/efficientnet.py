@@ -4,8 +4,6 @@ Lite1's weights come from timm's repository at huggingface.co, and Lite0's from 
 that `FOLDER_VARIABLE` names, or in torch's cache, takes their place. Every file is checked by its whole SHA-256.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

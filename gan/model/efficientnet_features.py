@@ -4,8 +4,6 @@ They are used in moment matching, which trains a generator to give its images th
 real ones.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor, nn
 from torch.nn import functional

@@ -3,8 +3,6 @@
 Its half-life is given as a number of training images, rather than of steps.
 """
 
-from __future__ import annotations
-
 import copy
 
 import torch

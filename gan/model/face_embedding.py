@@ -8,8 +8,6 @@ part of an image, so callers that compare identities must pass a `Framing` that 
 their images.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 from dataclasses import dataclass

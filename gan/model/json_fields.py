@@ -1,7 +1,5 @@
 """Change the fields of a configuration as decoded JSON, and check them against its dataclass."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from enum import StrEnum

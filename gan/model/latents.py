@@ -1,7 +1,5 @@
 """Reads a batch's seed from text, and derives latent vectors and further seeds from it."""
 
-from __future__ import annotations
-
 import hashlib
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The self-attention layer, the weight initialisation and the small building blocks that the networks share."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import torch

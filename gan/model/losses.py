@@ -4,8 +4,6 @@ The cross-entropy is the loss of Ul Ghani et al. 2024, the paper that facechain 
 differentiate the discriminator twice, and therefore run it uncompiled and in float32.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import torch

@@ -9,8 +9,6 @@ The convolution, its transpose and the weight gradient are all bilinear, and the
 other two. So they can be differentiated twice, as the discriminator's gradient penalties (R1 and R2) require.
 """
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import torch

@@ -4,8 +4,6 @@ Layer sizes follow the PPSA-GAN paper (Ul Ghani et al. 2024) wherever its values
 transposed convolutions of stride 2, padding 1. The alternative residual networks are in `residual`.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 import torch

@@ -5,8 +5,6 @@ Such features reveal flaws that a discriminator on pixels alone needs hundreds o
 normalisation keep them stable, in place of the R1 and R2 gradient penalties.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor, nn
 from torch.nn import functional

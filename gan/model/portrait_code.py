@@ -9,8 +9,6 @@ The input is one row of `DIMENSION` numbers, called a code. It has three parts:
 Training and generating share these definitions, so a change here needs a newly trained model.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.media.portraits.codes import COLUMNS, DIMENSION, PERSON, REQUESTED, SCENE

@@ -1,7 +1,5 @@
 """Reads the weights of a portrait generator back from its ONNX file, so that training can continue from them."""
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import json

@@ -7,8 +7,6 @@ The generator has no normalisation, and its only activation is a leaky ReLU whos
 `portrait_training.export` compute it with whole numbers, so a change here needs the same change there.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final, cast
 

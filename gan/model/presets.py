@@ -4,8 +4,6 @@ The preset `ppsa-paper` follows the PPSA-GAN paper that this project implements.
 that preset has to deviate from the paper.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from facechain.gan.errors import ConfigError

@@ -1,7 +1,5 @@
 """Downloads and verifies the weights of a pretrained network from huggingface.co."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ things keep training stable. The relativistic loss (RpGAN) is combined with the 
 at every step. And each block starts as the identity, because its last convolution is initialised to zero.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 import torch

@@ -1,7 +1,5 @@
 """Download and verify the published ImageNet weights of ResNet-18."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Compute the learning rate, Adam's betas and the gradient penalty's weight from the number of training images seen."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from .config import TrainingConfig

@@ -1,7 +1,5 @@
 """Count the parameters, operations and memory that training a GAN would need, without training it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import torch

@@ -5,8 +5,6 @@ together, which one on convolutional features lets pass (Sauer et al. 2022). The
 from ImageNet's labels (Steiner et al. 2021). It shares no weights with DINOv2, which measures the result.
 """
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from typing import Final, cast

@@ -1,7 +1,5 @@
 """Locate pretrained weights in torch's cache folder, which `TORCH_HOME` can change."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import torch

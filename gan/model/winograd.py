@@ -10,8 +10,6 @@ factors are evaluated at those points, multiplied, and interpolated. The forward
 of this.
 """
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import torch

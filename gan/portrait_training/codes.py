@@ -11,8 +11,6 @@ explain, so that no part says again what another says:
 The same data gives the same codes up to rounding, so training can continue from a generator's file on another machine.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -10,8 +10,6 @@ does round is a single division in the attention layer, whose result IEEE 754 de
 algorithm or the Fourier transform are no plain sums, and must be turned off in the runtime.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from typing import Any, Final

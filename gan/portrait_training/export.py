@@ -4,8 +4,6 @@ The functions here repeat `portrait_networks.PortraitGenerator` with the operati
 parameter under its name, so `model.portrait_file` can read the weights back for further training.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import replace

@@ -4,8 +4,6 @@ Sharpness and a detector's confidence are lower for dark skin and for children. 
 of the same skin tone, age group and glasses, and each such group keeps the same share.
 """
 
-from __future__ import annotations
-
 import io
 import zipfile
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The losses on the pixels and features of portraits, and a limit on single images' gradients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

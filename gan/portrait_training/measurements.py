@@ -4,8 +4,6 @@ The face detector finds the face. The anonymiser's probe then estimates pose, sm
 anonymiser's measure of the skin gives its colour. All these labels are model-labelled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ RUN/generator.onnx                       the exported generator, which `stage.js
 RUN/operator-only/portrait-labels.npz    the chosen photographs' names and labels, which take minutes to compute
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from pathlib import Path

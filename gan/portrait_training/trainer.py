@@ -9,8 +9,6 @@ of the scene and different people apart.
 A run from random weights begins with the pixels alone, at a fraction of the cost.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from typing import Final, cast

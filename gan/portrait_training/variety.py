@@ -4,8 +4,6 @@ A discriminator judges one image at a time, so it hardly notices when all portra
 This loss is the Fréchet distance of `frechet_loss`, on the tokens of the discriminator's vision transformer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import Final, Self

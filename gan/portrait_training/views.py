@@ -5,8 +5,6 @@ look like a crust. With a random crop, zoom and mirror, only features of real ph
 (Zhao et al. 2020).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

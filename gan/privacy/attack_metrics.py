@@ -5,8 +5,6 @@ from resampling *people*, since images of one person are not independent. If the
 measure some false positive rate, no true positive rate is reported for it.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from statistics import NormalDist

@@ -4,8 +4,6 @@ The later steps are the privacy report and the filter that rejects lookalikes of
 are computed from real faces without privacy noise, so they are never saved or published.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

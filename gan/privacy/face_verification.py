@@ -4,8 +4,6 @@ Among thousands of training faces, a recogniser finds a false match even for man
 compares two rates: only if generated faces match more often than strangers do is there a sign of leakage.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from facechain.gan.data.datasets import FaceSet, Pixels

@@ -8,8 +8,6 @@ Each attack is evaluated per image and per person, on training faces (members) a
 of training (non-members).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Find each generated face's nearest training face. Only the operator may see the resulting image pairs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

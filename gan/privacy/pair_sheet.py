@@ -3,8 +3,6 @@
 `file_origin` recognises a sheet by its size and its red warning, so that it is not published.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final

@@ -6,8 +6,6 @@ They are computed from the training faces with no noise added, so a differential
 them, and a private run keeps them for its operator (docs/training-privacy.md).
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

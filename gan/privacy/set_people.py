@@ -4,8 +4,6 @@ Two images match if their plain cosine reaches the threshold at which a fixed sh
 how a recogniser which is tested on the set would judge them.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ An image matches by the rule of the release filter. Among many real faces, even 
 So the report gives the share of held-out real people who do, which is what chance gives. The set is only read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from itertools import islice

@@ -1,7 +1,5 @@
 """Turn images into embeddings: decode each whole, find its main face, and run the recogniser on all cores."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lists the ways in which face recognisers expect their pixels. An ONNX file does not say which is its own."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

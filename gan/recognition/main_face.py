@@ -1,7 +1,5 @@
 """Find the largest face of an image, and the five landmarks by which a recogniser's input is aligned."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ and channels in the last place are accepted too. A similarity transform brings t
 mouth closest to `FIVE_POINTS`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import astuple, dataclass

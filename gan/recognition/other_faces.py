@@ -3,8 +3,6 @@
 Nothing says who these people are, so they are compared with, but take no part in setting a threshold.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

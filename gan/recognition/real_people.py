@@ -5,8 +5,6 @@ would set the threshold for everybody. So the mean embedding is removed, and eac
 by half of what it has with its nearest strangers (cross-domain similarity local scaling, Conneau et al. 2018).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from itertools import islice

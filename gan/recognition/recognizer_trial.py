@@ -1,7 +1,5 @@
 """Try a recogniser on a few real faces, before hours are spent on a comparison that would find nobody."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass

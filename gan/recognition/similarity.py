@@ -3,8 +3,6 @@
 Beyond the embeddings themselves, this needs the memory of a few tiles, whatever the sizes of the sets.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 They show a grid of sample faces, the provenance of one image, and the predicted facial expressions.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The record saved by the original clustering contains no timings, because that record must be reproducible.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Mapping

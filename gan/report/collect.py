@@ -1,7 +1,5 @@
 """Collect the report's data from the folders of a run, its evaluation and its batch, and list what is missing."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

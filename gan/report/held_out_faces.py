@@ -1,7 +1,5 @@
 """Pick photographs of held-out people, for a report in which the operator asked to see real faces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

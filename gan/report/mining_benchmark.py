@@ -3,8 +3,6 @@
 They are compared with the mining time of 1 h 14 min in the PPSA-GAN paper that this project implements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Says how to add what a report lacks: the command that measures it, and the report command that then finds it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Render the report on a training run and its results as one self-contained HTML file, for screen and print."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """List the PPSA-GAN paper's claims, with a comment on each and the metrics that the report shows next to it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -6,8 +6,6 @@ The paper is Ul Ghani et al. 2024 (doi:10.1016/j.jksuci.2024.102036). Its figure
 describe the method and report no result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final

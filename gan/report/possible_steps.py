@@ -1,7 +1,5 @@
 """Works out which of the steps after training a data set has enough faces for, so that no advised command fails."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Published results of other face generators, which the report quotes with their sources."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,8 +4,6 @@ Each of these commands ends by naming the next one, and a report names those who
 their commands from here, so that every one names the right generator and finds the results of the others.
 """
 
-from __future__ import annotations
-
 import glob
 import itertools
 from collections.abc import Iterable, Sequence

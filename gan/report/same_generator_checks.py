@@ -7,8 +7,6 @@ A large batch is submitted in several parts. The receipt's field `group`, a hash
 identifies the whole batch.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Formats a model's evaluation results as table rows for the report, next to the PPSA-GAN paper's values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

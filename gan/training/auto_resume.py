@@ -6,8 +6,6 @@ private run before its first report. A folder that has either of these but no st
 interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

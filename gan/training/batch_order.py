@@ -1,7 +1,5 @@
 """Decide which images each training step uses. The data set is shuffled again for every epoch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 

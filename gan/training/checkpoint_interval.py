@@ -3,8 +3,6 @@
 The interval has a file of its own, because it does not affect the weights, and the hash of `config.json` is published.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@
 light, and by two faces that differ a lot. `Distinctness` finds those too, but only leads to a warning.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Self
 

@@ -7,8 +7,6 @@ The result equals that of a single process, with two exceptions. Sums are rounde
 batch normalisation sees only one process's slice, as in PyTorch's own data parallelism.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Sequence

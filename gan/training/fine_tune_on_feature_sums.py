@@ -10,8 +10,6 @@ dlib's face embedding is not used here: it was trained on faces from the web, wh
 protect.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import asdict

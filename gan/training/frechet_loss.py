@@ -5,8 +5,6 @@ recent batches. The mean is matched in all dimensions, and the covariance only a
 principal axes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Self
 

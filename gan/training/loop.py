@@ -1,7 +1,5 @@
 """The training loop, which runs the steps and decides when to report progress, save a checkpoint and stop."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ The features come from two frozen networks, called teachers: an ImageNet classif
 With the classifier alone, the generator exaggerates eyes and brows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, asdict, dataclass
 

@@ -4,8 +4,6 @@
 in bfloat16, which is slow on most CPUs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ checkpoint that looks healthy. A differentially private run starts from its orig
 the weights that it has trained are not public.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

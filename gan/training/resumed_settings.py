@@ -1,7 +1,5 @@
 """Read the settings with which a run was started. A resumed run keeps them and ignores conflicting options."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads and changes the name of the data in the files of an existing training run."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path

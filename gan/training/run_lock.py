@@ -1,7 +1,5 @@
 """Lock a run folder, so that two training processes cannot overwrite each other's checkpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

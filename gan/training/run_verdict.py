@@ -5,8 +5,6 @@ does not define it. Neither check shows that the faces are good. They show only 
 failed or is unfinished.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import fmean

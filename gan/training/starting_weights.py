@@ -6,8 +6,6 @@ Several generators that were fine-tuned from each other can be averaged. Their m
 each of them, because the noise of their last batches cancels out (Wortsman et al. 2022).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Every random choice of step *k* is drawn from (seed, k), so a run that was kille
 takes exactly the steps an uninterrupted one takes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from functools import partial

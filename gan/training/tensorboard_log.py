@@ -1,7 +1,5 @@
 """Write a training run's statistics and sample images as TensorBoard event files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

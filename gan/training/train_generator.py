@@ -16,8 +16,6 @@ RUN/run.lock, RUN/run.hosts.lock   held by the process that trains into the fold
 RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -4,8 +4,6 @@ The run's own files and the generator's stage records both describe that data. F
 only the former have the data's plain digest, which must never be published.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ younger than was asked for. Ages are on the scale of `AGE_GROUPS`, where -1 is 3
 The limits were chosen on the faces of FairFace's folder `train` that the built-in model did not learn from.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import cv2

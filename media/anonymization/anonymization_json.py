@@ -7,8 +7,6 @@ Version 1 of the format records one model and its options for the whole folder. 
 for each image. It puts each image on a line of its own, so that a run can append to the file.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

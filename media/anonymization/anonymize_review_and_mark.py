@@ -7,8 +7,6 @@ Only the decisions that a run is given can uncover anything. An existing result 
 has it, and one that is made again gets only the earlier decisions that hide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Final

@@ -5,8 +5,6 @@ is laid over a background in which the colours at the mask's edge are continued 
 face does not fill the mask, such as beside the nose of a face in profile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

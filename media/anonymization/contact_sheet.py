@@ -4,8 +4,6 @@ The page links to the result files and embeds no pixels. So it cannot show an or
 disappears from it too. It has no script: a click enlarges an image by opening it as a popover, which Esc closes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@
 They are drawn from shapes and noise, so no data set's licence applies to them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import cv2

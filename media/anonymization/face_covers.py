@@ -5,8 +5,6 @@ pixels are erased, and the cover is drawn from at most 25 rounded mean colours o
 hides a face under a plain grey oval, and continues the surrounding colours into a rectangle.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -5,8 +5,6 @@ instead. Outside the removed faces they must have the same pixels, apart from co
 photographs that differ only inside those faces cannot be told apart.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from itertools import product

@@ -7,8 +7,6 @@ The weights were trained for one mask and one scaling of the face attributes tha
 pose and skin colour. Both are therefore defined here and never change.
 """
 
-from __future__ import annotations
-
 import io
 from typing import Final
 

@@ -5,8 +5,6 @@ colour. Only the last layers, which fit the face into its surroundings, see pixe
 `model/MODEL_CARD.md` describes the networks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import cv2

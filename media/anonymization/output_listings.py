@@ -12,8 +12,6 @@ image incomplete, which the next run makes again.
 `RecordedFolder.check` compares the whole folder with the record, whatever the run has worked on.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

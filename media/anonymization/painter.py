@@ -6,8 +6,6 @@ skin colour, which `describe` estimates. In blind mode, even those are guessed f
 `model_v2` runs models in the current file format, and `model_v1` those in format 1.
 """
 
-from __future__ import annotations
-
 import hashlib
 import zipfile
 from functools import cache

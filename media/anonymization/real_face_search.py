@@ -5,8 +5,6 @@ is no result. Images are decoded only if the folder has such a file. The photogr
 doubts; without its photograph, a doubtful file is reported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from enum import IntEnum

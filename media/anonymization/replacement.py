@@ -9,8 +9,6 @@ If a new face fails the checks in the module `new_face_checks`, the area gets a 
 So does a face that could be a child's or an adult's (see `age_checks`).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 It knows nothing of HTTP. Its methods block, and may be called from several threads.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from dataclasses import replace

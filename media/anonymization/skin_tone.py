@@ -4,8 +4,6 @@ A medical mask, hair or sunglasses can cover much of a face. So pixels count onl
 can have, and the forehead and the bridge of the nose are sampled along with the cheeks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -4,8 +4,6 @@ Only pixels and the few values of `credit_and_panorama_metadata` pass from the o
 metadata, thumbnail or trailer can be overlooked. Orientation and colour space are applied to the pixels.
 """
 
-from __future__ import annotations
-
 import io
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -3,8 +3,6 @@
 `pyarrow` has no call for this. The numbers of the fields are those of Arrow's `Message.fbs` and `File.fbs`.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Iterator

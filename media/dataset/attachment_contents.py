@@ -4,8 +4,6 @@ Images inside an archive or a table would not be registered, so nobody could aud
 The check guards against accidents. It does not find data that was hidden on purpose.
 """
 
-from __future__ import annotations
-
 import bz2
 import codecs
 import gzip

@@ -7,8 +7,6 @@ uploads them.
 Source: ``docs/formats.md``, section "Attachments".
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,6 @@
 Source: ``docs/formats.md``, section "batch.json".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

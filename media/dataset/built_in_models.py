@@ -3,8 +3,6 @@
 They consist of sentences from the newest data card, and of measured figures.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -5,8 +5,6 @@ package caches a local data set by the folder's last name and this header alone.
 the images and the table, or a second batch of the same name would load as the first.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Mapping

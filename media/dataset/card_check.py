@@ -7,8 +7,6 @@ These checks catch common mistakes. They can never be complete, so nothing is pr
 rules. Only an exact folder is proven as a whole.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Checks the features that a card declares, by which `datasets` turns a text into an image and a number into a class."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final

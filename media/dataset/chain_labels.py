@@ -1,7 +1,5 @@
 """Derives the labels of a batch's images from the chain, for the writer of a table and for its audit."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ An audit compares the Croissant file of a fetched folder byte for byte. Any chan
 needs a new version in `fetched_texts.WRITERS`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import quote
 

@@ -4,8 +4,6 @@
 are in the schema. This module needs `pyarrow`, from the extra `parquet`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

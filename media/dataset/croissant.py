@@ -3,8 +3,6 @@
 Sources: Croissant Format Specification 1.0, and its Responsible AI vocabulary 1.0 (MLCommons).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

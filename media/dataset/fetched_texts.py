@@ -8,8 +8,6 @@ later releases, so any change to the texts needs a new version. The package `car
 version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final

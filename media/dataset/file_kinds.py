@@ -3,8 +3,6 @@
 Only what is recognised as harmless passes without a word: plain text, and junk files such as `.DS_Store`.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 import warnings

@@ -6,8 +6,6 @@ have a million lines.
 Source: ``docs/formats.md``, section "File list".
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Container, Iterable, Iterator

@@ -3,8 +3,6 @@
 Some stored folders were never synced, so a power cut may have damaged them. `facechain produce` repairs them.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ Paths cannot tell what an image is, so no folder is hidden behind a pattern unle
 or there are too many to read.
 """
 
-from __future__ import annotations
-
 import glob
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Recognises the forms in which a data set travels: a folder, a zip or tar archive, and Parquet or Arrow files."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from pathlib import Path

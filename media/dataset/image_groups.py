@@ -5,8 +5,6 @@ unless they differ in folder depth or format, or a name sets them apart. Example
 `teaser.png` among numbered files. A data set with one folder for each person therefore forms a single group.
 """
 
-from __future__ import annotations
-
 import glob
 import re
 from collections import Counter, defaultdict

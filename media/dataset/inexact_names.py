@@ -5,8 +5,6 @@ would fail an honest audit, so a row that could mean anything else is tied to no
 because a node reads the tables of strangers.
 """
 
-from __future__ import annotations
-
 import posixpath
 from bisect import bisect_left
 from collections import defaultdict

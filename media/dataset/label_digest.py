@@ -7,8 +7,6 @@ confirms no guess about the labels.
 The digest is in the clustering stage, because a batch's header names that stage and no proof can leave it out.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

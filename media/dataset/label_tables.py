@@ -4,8 +4,6 @@ A table is JSON Lines, CSV, Parquet or Arrow, with a column that names each row'
 as in a WebDataset, counts as a table of one row.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import posixpath

@@ -4,8 +4,6 @@ CSV has only text, pandas turns integers into floats and yes and no into boolean
 time stamps and gives an object every key that any row has.
 """
 
-from __future__ import annotations
-
 import ast
 import math
 import re

@@ -6,8 +6,6 @@ has only the images and the files that describe them. Recognising a folder belie
 Source: ``docs/formats.md``, section "Batch folder".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from pathlib import Path

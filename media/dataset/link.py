@@ -7,8 +7,6 @@ citation they follow a `&`, because LaTeX stops at a `#`.
 Source: ``docs/formats.md``, section "Link".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Two kinds of record have such a name. A stored record of a generator's file may 
 training record names its data after the folder or archive, unless it says that the name is neutral or was chosen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Final

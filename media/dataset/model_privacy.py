@@ -3,8 +3,6 @@
 Version 3 of the data card includes the sentences for `is_for_card`, so those must never change.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The sizes in the file's footer cannot be used for that, because `pyarrow` does n
 Sources: `parquet.thrift` of Apache Parquet, and Thrift's compact protocol.
 """
 
-from __future__ import annotations
-
 from typing import IO, Any, Final
 
 _UNPACKED_SIZE, _PACKED_SIZE, _VALUES = 2, 3, 1

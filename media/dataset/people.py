@@ -1,7 +1,5 @@
 """Gives the people in a data set ids that stay unique when batches are joined."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -7,8 +7,6 @@ or would grow into a huge table, is refused.
 Source: ``docs/formats.md``, section "Published labels".
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence

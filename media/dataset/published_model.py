@@ -5,8 +5,6 @@ The file is an attachment like any other, and no node runs it.
 Source: ``docs/formats.md``, section "Attachments".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self

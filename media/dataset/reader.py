@@ -4,8 +4,6 @@ A data set is divided into its batch folders and the rest. For each, `Contents` 
 facechain's own files, plain text and junk files such as `.DS_Store`) and names everything else. Images are read one at a time.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import posixpath

@@ -3,8 +3,6 @@
 Anybody can edit the file. It tells an audit what to ask for, and is never a reason to trust a network or an author.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

@@ -8,8 +8,6 @@ place, or with the record of their folder, or by comparison with the data direct
 Source: ``docs/formats.md``, section "Secret files".
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Iterable

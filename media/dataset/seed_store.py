@@ -11,8 +11,6 @@ Files are named by the seed's commitment, which is also in the batch's generatio
     labels.secret       random bytes, from which the salts of labels are derived
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import secrets

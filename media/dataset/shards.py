@@ -6,8 +6,6 @@ author who writes a list and to the reader who checks it.
 Source: ``docs/formats.md``, section "File list".
 """
 
-from __future__ import annotations
-
 import io
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Reads and writes `metadata.jsonl`, the table from which Hugging Face's `datasets` takes the labels of images."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads a batch folder's table once, for what its card and its Croissant file say about it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping

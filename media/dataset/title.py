@@ -7,8 +7,6 @@ its data are shared between batches, so a title in them means nothing.
 A title proves nothing and need not be unique, so show it only with the batch's author.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 

@@ -7,8 +7,6 @@ form. The directory is written last, so no program mistakes a truncated archive 
 Source: PKWARE's APPNOTE.TXT 6.3, sections 4.3 and 4.5.3.
 """
 
-from __future__ import annotations
-
 import struct
 import time
 import zlib

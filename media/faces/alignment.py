@@ -7,8 +7,6 @@ Points are complex numbers, x + iy, with pixel centres at integers. Rotating and
 multiplication.
 """
 
-from __future__ import annotations
-
 import cmath
 import math
 from dataclasses import dataclass

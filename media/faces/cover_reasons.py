@@ -1,7 +1,5 @@
 """Lists the reasons for which a face is covered instead of being replaced."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum

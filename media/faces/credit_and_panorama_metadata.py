@@ -3,8 +3,6 @@
 No block of metadata is copied. Single values are read and written into new blocks, so nothing else comes along.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterable, Mapping

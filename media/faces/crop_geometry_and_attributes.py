@@ -7,8 +7,6 @@ say what the new face should look like.
 Training and replacement share these definitions, so a change here needs a newly trained model.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import cv2

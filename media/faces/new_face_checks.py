@@ -4,8 +4,6 @@ The checks read only the synthetic face and the pixels around it. They never com
 because the choice between several synthetic faces would then reveal something about the person.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -14,8 +14,6 @@ A sheet is known by its content. `submit`, the Python client,
 Source: ``docs/formats.md``, section "Origin of files".
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -3,8 +3,6 @@
 Source: ``docs/formats.md``, section "Origin of files".
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -6,8 +6,6 @@ read when the folder is submitted, and never goes on the chain. An older folder 
 Source: ``docs/formats.md``, section "batch.json".
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ An unreadable path does not stop the search. It is listed like an image, and rai
 The command can thus still handle the other images.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager

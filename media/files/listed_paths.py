@@ -4,8 +4,6 @@ An unsafe path is rejected on every system, because a node cannot know where its
 that is safe, but cannot be created on some systems, is allowed with a warning to its author.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import os
 import re

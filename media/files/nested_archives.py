@@ -3,8 +3,6 @@
 `open_everything` does the same for an audit, which must also see tar archives and hidden files.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import threading

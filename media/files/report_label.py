@@ -5,8 +5,6 @@ The page embeds its images and figures, so nothing else shows what an attached c
 Source: ``docs/formats.md``, section "Origin of files".
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 from typing import Final

@@ -4,8 +4,6 @@ An existing file is never replaced. If an earlier run made that file from the sa
 counts as finished, so a command can be repeated or resumed. Any other file of that name is an error.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Tags are ignored, so no input can make the decoder compile a regular expression,
 a cyclic value. Memory grows with the size of the input, which the caller limits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

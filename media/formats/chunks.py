@@ -6,8 +6,6 @@ Sources: PNG third edition, section 5; RFC 9649, section 2.3; ITU-T T.81, annex 
 4.2.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import zlib

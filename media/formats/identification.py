@@ -1,7 +1,5 @@
 """Lists the supported image file formats, and identifies a file's format from its first bytes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

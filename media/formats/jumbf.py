@@ -4,8 +4,6 @@ Unlike the parsers in `media.formats.chunks`, it refuses a truncated box.
 Sources: ISO/IEC 19566-5; ISO/IEC 18181-2 for the Brotli-compressed box `brob`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -8,8 +8,6 @@ the file's protocol buffer itself.
 Source: `onnx/onnx.proto` for the field numbers, and the encoding guide of Protocol Buffers.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final

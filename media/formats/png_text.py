@@ -4,8 +4,6 @@ It also decodes ImageMagick's "raw profiles": text chunks that hold XMP, EXIF or
 Source: PNG third edition, section 11.3.3.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Decoders stop when they have enough pixels, so the rest of a strip could be any 
 Source: TIFF 6.0, sections 9 and 13, and its technical note on Deflate.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Mapping
 from typing import Final

@@ -3,8 +3,6 @@
 Remote manifests, certificate status (OCSP) and identities that an image refers to are never fetched.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Logs a lasting problem with a signing certificate once a day, however many parts of a process notice it."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Hashable

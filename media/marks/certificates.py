@@ -5,8 +5,6 @@ which.
 Source: C2PA's certificate profile, as its reference library c2pa-rs checks it.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import itertools
 import logging

@@ -3,8 +3,6 @@
 Of the image's metadata, only the colour profile is kept.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Final, Self

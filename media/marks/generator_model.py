@@ -6,8 +6,6 @@ whatever the user says it is, and is not verified.
 Source: C2PA technical specification 2.4, sections "Actions" (`softwareAgent`) and "AI Disclosure"; RFC 6920.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ install tools for video, audio and office documents; only the codes themselves c
 Source: IEP-0020 and IEP-0004 of the ISCC Foundation; the border trim of iscc-sdk 0.9.7.
 """
 
-from __future__ import annotations
-
 import base64
 from contextlib import suppress
 from typing import Any, Final

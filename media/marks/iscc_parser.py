@@ -7,8 +7,6 @@ library, so every node can search by them.
 Source: IEP-0020 of the ISCC Foundation, "ISCC C2PA Conformance"; the headers are those of ISO 24138.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

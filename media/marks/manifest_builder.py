@@ -8,8 +8,6 @@ Source: the C2PA specification and its list of soft binding algorithms; the addi
 conformance programme, version 0.2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -9,8 +9,6 @@ Source: C2PA technical specification 2.2, sections "Embedding manifests into var
 "JUMBF".
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable, Iterator, Mapping

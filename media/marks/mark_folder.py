@@ -5,8 +5,6 @@ Several processes may write to one folder. They lock the folder to assign number
 in place.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

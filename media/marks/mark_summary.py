@@ -4,8 +4,6 @@ The summary covers any signer's marks. The manifests are also included in full, 
 them.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from facechain.media.errors import MarkError

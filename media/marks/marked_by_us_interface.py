@@ -3,8 +3,6 @@
 An edited image may then get a new watermark in place of that organisation's earlier one.
 """
 
-from __future__ import annotations
-
 from typing import Protocol, runtime_checkable
 
 

@@ -5,8 +5,6 @@ already has the requested mark is returned unchanged, because signing it again w
 hash.
 """
 
-from __future__ import annotations
-
 import copy
 import io
 import json

@@ -1,7 +1,5 @@
 """Defines the options that a `Marker` takes, and the result that it returns."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Self
 

@@ -6,8 +6,6 @@ file, and marking keeps it. It guards against the owner's mistakes, and is no ev
 Source: ``docs/formats.md``, section "Origin of files".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final

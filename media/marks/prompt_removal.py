@@ -5,8 +5,6 @@ Of the text chunks, EXIF and XMP, also in the thumbnails and additional images o
 text that is hidden in the lowest bits of the pixels. Earlier C2PA manifests are searched for prompts.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Registering a generated image publishes its perceptual hash. An anonymised photo
 as its original, so publishing the hash would link the two.
 """
 
-from __future__ import annotations
-
 from facechain.media.errors import MarkError
 
 

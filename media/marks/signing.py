@@ -4,8 +4,6 @@ The C2PA library embeds a draft of the manifest, which `signatures.finish_manife
 library then reads the finished file back, so that no invalid manifest is ever handed out.
 """
 
-from __future__ import annotations
-
 import io
 import threading
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ The new manifest names each such source. A watermark of the same provider is rep
 provider's stays beside it. If a source is only partly AI-generated, so is the new image.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

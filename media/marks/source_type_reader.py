@@ -3,8 +3,6 @@
 The field is unsigned, so anyone can write it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -5,8 +5,6 @@ metadata claims a conflicting origin, such as a camera, is refused. If the file 
 term for a synthetic image, that term is kept.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final
 

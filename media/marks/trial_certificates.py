@@ -4,8 +4,6 @@ Other C2PA validators do not know the chain's root, so they report the manifests
 unknown.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 It decodes no pixels, and assumes that a decoder has already accepted the file.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Mapping
 from types import MappingProxyType

@@ -5,8 +5,6 @@ portrait has, so the crop is padded above and beside it, with one colour or by r
 the brightness stays the same from the crop's border up to the portrait's edge. No face detector is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

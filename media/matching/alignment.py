@@ -10,8 +10,6 @@ A pasted image that was cropped to less than about half may not be aligned. Neit
 that consists mostly of a repeated pattern. Both are then reported as different images.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain, product
 from typing import Final

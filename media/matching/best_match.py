@@ -3,8 +3,6 @@
 Both the client and the node use this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, Protocol
 

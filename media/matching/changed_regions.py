@@ -3,8 +3,6 @@
 Coordinates run from 0 to 1 across each image, so they do not depend on its resolution.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

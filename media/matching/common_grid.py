@@ -5,8 +5,6 @@ One is the image being checked. The other, the *reference*, is its suspected ori
 image reaches from (0, 0) to (1, 1), so it is valid at every resolution.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, Self

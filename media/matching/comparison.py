@@ -4,8 +4,6 @@ The outcome is `SAME`, `CHANGED` or `DIFFERENT`, and the thresholds between them
 `media.verdict` interprets the outcome. ``docs/check.md`` describes it for users.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import asdict, dataclass, replace
 from enum import StrEnum

@@ -4,8 +4,6 @@ Most files that the search suggests for a cutout show somebody else. The cutout 
 so two thumbnails suffice to reject these, at about a hundredth of the cost of `comparison.compare`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

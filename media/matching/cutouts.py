@@ -5,8 +5,6 @@ lacks of the original is filled in smoothly before hashing. Such a hash can be a
 of a stranger, so it only says which files are worth comparing. `cutout_comparison` decides.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

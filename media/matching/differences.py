@@ -7,8 +7,6 @@ anti-aliasing can count as an edit, and so can the bands that a palette without 
 Highlights that were clipped by strong brightening occasionally do too.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

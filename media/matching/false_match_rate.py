@@ -3,8 +3,6 @@
 Source: ``docs/benchmarks.md``, section "Matching".
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

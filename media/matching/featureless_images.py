@@ -1,7 +1,5 @@
 """Recognises images with so little detail, such as a flat colour or a gradient, that a comparison cannot decide."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 import numpy as np

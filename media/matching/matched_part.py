@@ -7,8 +7,6 @@ A photograph that is almost one flat colour is therefore taken for a frame. Cont
 middle of a registered image counts as an edit, however large it is.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

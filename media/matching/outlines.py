@@ -5,8 +5,6 @@ rectangle. The fit must be exact to about 1% of the side, or the perceptual hash
 Coordinates are in pixels from the page's top left corner, so the centre of the first pixel is at 0.5.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import islice, product

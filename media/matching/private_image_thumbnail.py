@@ -4,8 +4,6 @@ The ledger has only the hashes of such an image. A thumbnail (called a "referenc
 confirm a suspected copy without storing the full image.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import BytesIO
 from typing import Final

@@ -5,8 +5,6 @@ matter.
 Source: XMP specification, part 3, section 1.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import struct

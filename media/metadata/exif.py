@@ -6,8 +6,6 @@ including those in the camera maker's private data (the maker note).
 Source: EXIF 2.32, sections 4.6.4 and 4.6.5.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final

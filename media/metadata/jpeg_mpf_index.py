@@ -4,8 +4,6 @@ The index stores lengths and offsets, which become wrong when the first image ch
 Source: CIPA DC-007, section 5.2.3.3.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

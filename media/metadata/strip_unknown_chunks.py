@@ -6,8 +6,6 @@ the image. Of a JPEG's IPTC record, only the author and the copyright notice are
 Sources: as in `formats.chunks`; IPTC's Information Interchange Model 4.2.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

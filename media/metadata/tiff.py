@@ -4,8 +4,6 @@ Fields and directories that point outside the data are skipped.
 Sources: TIFF 6.0, section 2; BigTIFF; EXIF 2.32, section 4.6.3.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

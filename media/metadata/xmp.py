@@ -6,8 +6,6 @@ parsing. Properties nested in a structure, such as the history of an input image
 are not listed. Source: ISO 16684-1, section 7.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterable, Iterator

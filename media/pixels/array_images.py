@@ -1,7 +1,5 @@
 """Converts the arrays and tensors that image pipelines return to PIL images, without importing their libraries."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

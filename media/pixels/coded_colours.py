@@ -6,8 +6,6 @@ they look grey and dull.
 Sources: ITU-T H.273 for the code points, ITU-R BT.2100 for PQ and HLG, and ITU-R BT.2408 for the reference white.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final

@@ -5,8 +5,6 @@ large a face, and find it only with a border. A copy has other pixels than its o
 audit could regenerate.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 

@@ -4,8 +4,6 @@ Makers store them in many places: EXIF, maker notes, Photoshop's resources, XMP,
 Nearly all are plain JPEG or PNG files, so they are found by their signatures.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable, Iterator

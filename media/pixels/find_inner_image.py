@@ -5,8 +5,6 @@ only background (an XY-cut). The region whose shorter side is longest wins, beca
 lines.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:

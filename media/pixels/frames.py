@@ -1,7 +1,5 @@
 """Decodes the frames or pages of an image file in any supported format, enforcing the size limits in `limits`."""
 
-from __future__ import annotations
-
 import struct
 import warnings
 import zlib

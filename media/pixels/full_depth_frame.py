@@ -4,8 +4,6 @@
 not premultiplied. A large frame is read in strips, so that no second copy of it is needed.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace

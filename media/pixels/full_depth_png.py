@@ -1,7 +1,5 @@
 """Converts an image file to a PNG that keeps its alpha channel and 16-bit samples."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 

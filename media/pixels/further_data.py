@@ -5,8 +5,6 @@ format's check lists what the file may hold, and reports anything else. Metadata
 and are not examined.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Mapping

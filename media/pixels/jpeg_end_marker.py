@@ -6,8 +6,6 @@ decoder would then also accept half a file, and paint the rest grey.
 Hashing does not use this module, so such a file still cannot be registered.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 Source: ``docs/protocol.md``, section "Images".
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

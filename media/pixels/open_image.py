@@ -4,8 +4,6 @@ It also loads the plugins for formats that Pillow cannot read alone. It works on
 `media.pixels.pixel_hashing` decides which images can be registered.
 """
 
-from __future__ import annotations
-
 import importlib
 import io
 import warnings

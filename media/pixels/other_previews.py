@@ -1,7 +1,5 @@
 """Tells an image's own thumbnails from previews of another image, such as the photograph that it was made from."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

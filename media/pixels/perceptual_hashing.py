@@ -10,8 +10,6 @@ the same bits.
 Source: ``docs/protocol.md``, section "Perceptual hash".
 """
 
-from __future__ import annotations
-
 import math
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any

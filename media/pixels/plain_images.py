@@ -1,7 +1,5 @@
 """Decodes and hashes groups of image files, with a fast path for small PNGs and JPEGs without metadata."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ same header, so the header that Pillow has parsed is cached. Pillow's decoder is
 This module rejects nothing: any unusual file is left to the module `frames`.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final

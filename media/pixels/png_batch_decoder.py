@@ -10,8 +10,6 @@ Tests compare the two decoders, because a node checks only file hashes and would
 hash.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections import Counter

@@ -3,8 +3,6 @@
 If they are decoded one at a time, most of the time goes into starting the decoder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from facechain.media.formats.identification import PNG

@@ -4,8 +4,6 @@ A batch does not record how its files were compressed. A portrait's registered f
 each encoding against its hash.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import zlib

@@ -9,8 +9,6 @@ Source: Portable Network Graphics (PNG) Specification, third edition, sections 1
 (animation).
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator

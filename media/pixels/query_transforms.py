@@ -6,8 +6,6 @@ is transformed; the chain holds one hash per image.
 ``docs/benchmarks.md``, section "Matching", says how many copies are found.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache, lru_cache

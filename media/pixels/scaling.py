@@ -1,7 +1,5 @@
 """Scales large images down without making a second full-size copy in memory."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ The perceptual hash of a transparent image is computed on a white background, so
 needs special handling.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -4,8 +4,6 @@ A registered image is reproduced with this module, so its results must never cha
 sampling name. docs/protocol.md specifies them, and `gan.model.portrait_code` explains the parts of a code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

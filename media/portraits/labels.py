@@ -8,8 +8,6 @@ A registered image is reproduced with this module, so its results must never cha
 `SAMPLING`. docs/protocol.md specifies them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Defines what a user can ask of a portrait generator, and how a generation stage records it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Self

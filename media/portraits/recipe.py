@@ -1,7 +1,5 @@
 """Reads from a verified registration what is needed to generate its portraits again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Most were fitted together, so few have a meaning of their own. The generator's m
 Registered images depend on these numbers, so other numbers need another name in `options.SAMPLINGS`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # A column has a low limit if it causes flaws and does little to distinguish people. Recognisers confuse dark faces

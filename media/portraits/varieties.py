@@ -3,8 +3,6 @@
 Registered images depend on these numbers, so other numbers need another name in `options.SAMPLINGS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final

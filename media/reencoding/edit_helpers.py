@@ -5,8 +5,6 @@ is turned upright for the edit and turned back afterwards, so the file's EXIF, X
 stay correct.
 """
 
-from __future__ import annotations
-
 import io
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Defines the result of editing an image file: the new bytes, and notes on what was lost."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

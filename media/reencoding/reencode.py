@@ -9,8 +9,6 @@ Colour mode, transparency, frames, orientation and metadata are kept. Each forma
     AVIF    more than 8 bits, gain maps, depth maps, HDR light levels, a crop
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final

@@ -6,8 +6,6 @@ Source: AV1 Image File Format 1.1; the `av1C` box is in "AV1 Codec ISO Media Fil
 2.3.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Re-encodes a JPEG, keeping its quantisation tables, subsampling, scan order, metadata and appended data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Any, Final

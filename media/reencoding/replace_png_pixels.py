@@ -3,8 +3,6 @@
 Source: PNG third edition, sections 11 (chunks) and 14.2 (what an editor may copy).
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Sequence

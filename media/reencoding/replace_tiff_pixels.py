@@ -4,8 +4,6 @@ Pillow is not used, because it writes neither 16-bit colour nor the EXIF directo
 Source: TIFF 6.0, sections 2, 8 and 14; Adobe's technical note on deflate.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Mapping

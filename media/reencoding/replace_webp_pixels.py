@@ -3,8 +3,6 @@
 Source: RFC 9649, section 2.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import chain

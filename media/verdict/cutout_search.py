@@ -4,8 +4,6 @@ The limits on the Hamming distance are wide here, and let in many strangers. A c
 its pixels confirm a copy. It is never reported as a resemblance, not even if its file is unavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final

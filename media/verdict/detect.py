@@ -1,7 +1,5 @@
 """Runs all detection checks on one image file. The client and `POST /v1/detect` both call `detect_image`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, Protocol

@@ -1,7 +1,5 @@
 """Examines a group of a data set's image files. It imports little, because worker processes load it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import fields, replace

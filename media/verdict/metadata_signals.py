@@ -3,8 +3,6 @@
 There are two checks: one of the signed C2PA manifest, and one of the unsigned metadata.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final

@@ -3,8 +3,6 @@
 A file hash alone is not enough, because a record may pair the pixel hash of one image with the file of another.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:

@@ -4,8 +4,6 @@ The checks ask whether the image's watermark belongs to a registered image, whet
 registered, and whether it looks like a registered image.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final

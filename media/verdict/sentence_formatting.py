@@ -1,7 +1,5 @@
 """Formats dates, lists, places and hashes for the sentences that tell a user whether an image is AI-generated."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime

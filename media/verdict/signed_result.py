@@ -8,8 +8,6 @@ Source: ``docs/formats.md``, section "Detection results"; sub-measure 2.1.2 of t
 Transparency of AI-Generated Content.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Withholds the pass of a detection whose node lacks blocks. `facechain detect` and the node both apply this rule."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ animated images, and decides whether enough of the watermark survives lossy enco
 writes each format.
 """
 
-from __future__ import annotations
-
 import io
 from typing import Final
 

@@ -8,8 +8,6 @@ A grid does not show where the pattern starts, which way is up, or whether it is
 pattern's fixed synchronisation waves, the "pilots", answer these questions.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from functools import cache, lru_cache

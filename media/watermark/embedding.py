@@ -4,8 +4,6 @@
 same image, code and strength give the same pixels, apart from floating-point differences between machines.
 """
 
-from __future__ import annotations
-
 import io
 import math
 from collections.abc import Collection, Iterator, Sequence

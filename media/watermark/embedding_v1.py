@@ -3,8 +3,6 @@
 New images are watermarked by `embedding`. Both methods write the same pattern, with different strengths.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from itertools import takewhile

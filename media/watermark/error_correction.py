@@ -10,8 +10,6 @@ codes with maximal free distance for rates 1/2, 1/3 and 1/4", IEEE Transactions 
 1973). Its output is embedded twice, which gives a free distance of 44.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the flat regions of an image, such as skies, fills and the paper between lines. A watermark shows most there."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

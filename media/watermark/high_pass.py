@@ -3,8 +3,6 @@
 All working copies have the same area, so the image's size does not matter and its aspect ratio hardly does.
 """
 
-from __future__ import annotations
-
 import io
 import math
 from typing import TYPE_CHECKING, Final

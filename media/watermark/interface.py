@@ -3,8 +3,6 @@
 The algorithms themselves are in `media.watermark.embedding` and `media.watermark.trustmark`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Protocol
 

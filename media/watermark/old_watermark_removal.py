@@ -4,8 +4,6 @@ The image may have been enlarged, cropped or partly repainted since. The pattern
 fitted at each point of the image, and for each of its waves.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 import numpy as np

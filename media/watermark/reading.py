@@ -5,8 +5,6 @@ Then the module `autocorrelation_search` allows for cropping and rotation, and f
 only part of the input, as in a collage or a screenshot of a page.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field, replace
 from itertools import islice

@@ -14,8 +14,6 @@ all registrations that a code names, and the watermark proves none of them.
 Source: ``docs/protocol.md``, section "Watermarks".
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

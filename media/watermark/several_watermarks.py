@@ -4,8 +4,6 @@ An image has several if it was joined from marked images, or if one provider mar
 clearest would hide the others, so each one that is found is subtracted before the search goes on.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING, Final
 

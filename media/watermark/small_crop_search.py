@@ -10,8 +10,6 @@ Cropping also shifts the pattern. A shift changes only the phases in the image's
 shifts of a pose are tested at once.
 """
 
-from __future__ import annotations
-
 import math
 from functools import cache
 from itertools import product

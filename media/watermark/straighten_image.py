@@ -4,8 +4,6 @@ The straightened image is called a "view". In it, the pattern is upright, starts
 repeats every `TILE` pixels.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from itertools import product

@@ -1,7 +1,5 @@
 """Defines the strengths that a user can choose for facechain's own watermark. Importing this needs no NumPy."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -8,8 +8,6 @@ TrustMark is not the default, because every node that reads it needs PyTorch and
 that other tools can read it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from collections.abc import Mapping

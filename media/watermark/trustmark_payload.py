@@ -7,8 +7,6 @@ therefore need these conversions, but not the trained models in `media.watermark
 Source: ``docs/protocol.md``, section "Watermarks"; C2PA's list of soft binding algorithms.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

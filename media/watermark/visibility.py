@@ -4,8 +4,6 @@ Texture hides the pattern. Skies, blurred backgrounds and the areas beside a cle
 of one grey level shows more in a dark area than in a bright one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import cv2

@@ -10,8 +10,6 @@ The pattern is public, so anyone can read a watermark, and anyone can embed one.
 or the images in circulation could no longer be read. `docs/architecture.md` gives the reasons.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

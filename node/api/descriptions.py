@@ -4,8 +4,6 @@ The texts are CommonMark. `openapi` joins them with the table of routes and the 
 reference of the routes is generated from the result. They must make sense without the manual.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Keeps the catalogue up to date in the background, so that no request has to read many blocks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import Final

@@ -4,8 +4,6 @@ Web pages of other origins can read responses only if the setting `api_origins` 
 `handlers.cors`).
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Generates the API's OpenAPI 3.1 document from the table in `routes`."""
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import Any, Final

@@ -4,8 +4,6 @@ Responses may contain more fields than their schema lists, because later release
 schemas against a real node's responses.
 """
 
-from __future__ import annotations
-
 from types import MappingProxyType
 from typing import Final
 

@@ -3,8 +3,6 @@
 Both the server and the OpenAPI document are built from this table, so they cannot disagree.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

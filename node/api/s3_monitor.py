@@ -1,7 +1,5 @@
 """Monitors the S3 bucket that holds the node's images, and retries writes and deletions after an outage."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

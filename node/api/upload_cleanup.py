@@ -6,8 +6,6 @@ sweeps, because during a reorganisation its batch may be neither on the chain no
 restore, the sweeps pause, so that authors have time to send their lost batches again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

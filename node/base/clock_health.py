@@ -4,8 +4,6 @@ After the clock jumps, mining pauses for a minute, so that no block gets a times
 refuse. All clock readings are passed in by the caller.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ The wall clock can step by any amount in either direction, and the monotonic clo
 3. A conclusion that depends on the wall clock is never stored. Keep the facts, and judge them at each use.
 """
 
-from __future__ import annotations
-
 import time
 
 

@@ -5,8 +5,6 @@ counts objects and not bytes, so with the thresholds in `interpreter_tuning` it 
 up. Like the collector itself, the count of ended connections belongs to the whole process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

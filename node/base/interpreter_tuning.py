@@ -1,7 +1,5 @@
 """Tunes CPython's thread switch interval and garbage collector for a node's workload."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Iterator

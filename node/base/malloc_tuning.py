@@ -5,8 +5,6 @@ threshold to 32 MiB and gives each thread its own arena. Freed memory thus stays
 fragments. In the benchmark `bench_node_memory`, a node used 489 MiB without this tuning and 243 MiB with it.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Raises the process's limit of open files, and derives from it how many connections the HTTP API may hold."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Judges the age of a saved wall-clock time, by the rule in `clocks`. It reads no clock, so code without I/O can use it."""
 
-from __future__ import annotations
-
 
 def is_recent(saved_ms: int, now_ms: int, span_ms: int) -> bool:
     """Return whether less than `span_ms` has passed since a saved time.

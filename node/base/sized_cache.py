@@ -3,8 +3,6 @@
 To limit the number of entries instead, use `bounded_dict`.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 from threading import Lock

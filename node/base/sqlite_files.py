@@ -4,8 +4,6 @@ This module defines for all three what counts as damage, and which files are the
 how to continue without its database.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 from typing import Final, Literal

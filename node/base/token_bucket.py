@@ -1,7 +1,5 @@
 """The token bucket behind the node's rate limits. Times are monotonic seconds, which the caller passes in."""
 
-from __future__ import annotations
-
 from typing import Final, Self
 
 SHORTEST_WAIT_SECONDS: Final = 0.001

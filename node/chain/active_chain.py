@@ -9,8 +9,6 @@ valid chain. An invalid block aborts the transaction. It is then marked invalid,
 is tried.
 """
 
-from __future__ import annotations
-
 import logging
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Each offered statement is applied under the consensus rules. Invalid ones are le
 their order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 

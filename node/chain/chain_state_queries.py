@@ -1,7 +1,5 @@
 """Provides the read-only methods of `ActiveChain`. They also see blocks that are not yet written to the store."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 

@@ -12,8 +12,6 @@ Validating on the loop would stall all peers during a large batch. Changing the 
 would need locks in every state machine that reads it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ Votes come from blocks and from peers. `reorg_to_checkpoint` decides whether the
 thread that changes the header tree may change the votes, while it holds the chain's write lock.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Iterable

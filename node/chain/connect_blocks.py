@@ -7,8 +7,6 @@ A plan is cut because a transaction holds all its changes in memory. Readers see
 Opening the store finishes a reorganisation that a crash interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -5,8 +5,6 @@ has to add up the whole chain. This module calls such a stored total a *mark*. A
 block is on the active chain. If one is missing, the total is computed from an earlier one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -7,8 +7,6 @@ Some data directories have no record. There, the highest vote in `votes/` takes 
 key alone is a quorum. Any other vote may be for a block that never became final.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

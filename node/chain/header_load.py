@@ -7,8 +7,6 @@ Loading the headers takes most of a node's start-up time, so tree nodes are buil
 bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Final
 

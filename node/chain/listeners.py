@@ -3,8 +3,6 @@
 An exception in a callback is logged, and does not affect the change that caused the event.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import partial

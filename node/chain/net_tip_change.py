@@ -4,8 +4,6 @@ A block that was connected and then disconnected, or the reverse, cancels out. T
 a long series of blocks are loaded from the store on demand (see `index.lazy_block`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 

@@ -5,8 +5,6 @@ take different paths through the network, so they can arrive out of order. Nothi
 caller stores only statements that are signed by a key with a role.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 

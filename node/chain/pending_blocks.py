@@ -4,8 +4,6 @@
 much memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from facechain.consensus.block import Block, SealedHeader

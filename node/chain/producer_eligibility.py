@@ -10,8 +10,6 @@ attacker nothing. These rejections are not stored: after a restart, such a heade
 arrives or is loaded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from facechain.consensus.base.errors import RuleViolation

@@ -6,8 +6,6 @@ follows may not schedule that version at all. `run` therefore waits briefly for 
 raises `UpgradeNeeded`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -4,8 +4,6 @@ A statement that depends on one that has not arrived is kept as an orphan and re
 synchronous and runs in the chain's writer thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from facechain.consensus.base.errors import DecodeError, RuleViolation

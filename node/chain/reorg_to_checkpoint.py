@@ -6,8 +6,6 @@ work. It refuses, and alerts the operator, if the switch would undo an earlier c
 `max_reorg` blocks.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.node.sync.limits_and_peer_state import PendingCheckpoint

@@ -10,8 +10,6 @@ back. The rest of the network may be following it.
 The operator decides what to do (docs/troubleshooting.md).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ slow steps to a thread. If it is given the function `run_here`, those steps run 
 coroutine never suspends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ Such headers are deferred, not rejected, so without this warning the node would 
 network.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 

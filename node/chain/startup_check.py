@@ -6,8 +6,6 @@ last blocks, and the saved heights of the checkpoint, of pruning and of an impor
 the inner nodes of the state trees, and the indexes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ At low difficulty, a lone producer finds blocks faster than the disk can commit 
 several in a row, and one transaction writes them all. Peers learn of these blocks only after that.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final

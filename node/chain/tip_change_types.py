@@ -1,7 +1,5 @@
 """Defines the results of changing the tip, which `ActiveChain` produces and its subscribers read."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from facechain.consensus.base.errors import ConsensusError

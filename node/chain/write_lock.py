@@ -4,8 +4,6 @@ Tasks that add blocks go before tasks that add statements. The latter give way o
 so that submitters still get answers during a long catch-up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -3,8 +3,6 @@
 The search itself is done by `media.verdict.registry_search`.
 """
 
-from __future__ import annotations
-
 import base64
 from enum import StrEnum
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Prepares the README, the groups of files and the names of images that a batch's page shows for a published folder."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any

@@ -3,8 +3,6 @@
 The sentences are those of the card in the zip. A page must be cheap, so it reads no table and looks at few files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

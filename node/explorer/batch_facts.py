@@ -4,8 +4,6 @@ The parts of a batch can name different stages. Each fact is therefore a list of
 have them, and the worst value comes first.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Every record names a cluster. The person and the attributes of a public portrait
 the options in its generation stage. No generator runs here, so they say what was requested, not what was drawn.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

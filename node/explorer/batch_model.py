@@ -3,8 +3,6 @@
 The page shows the generator's privacy, and offers the model file if the author has published it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

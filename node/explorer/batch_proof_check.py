@@ -4,8 +4,6 @@ The checks are those of `facechain verify`. The node's own chain is taken to be 
 file takes seconds, so files are verified one at a time in a lane of their own, with no snapshot open.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -4,8 +4,6 @@ Consecutive blocks with nothing to show are collapsed into one row. Those are bl
 contain only the votes with which administrators declare an earlier block final.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any, Final
 

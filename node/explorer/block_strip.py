@@ -4,8 +4,6 @@ The strip has the first page of the list of blocks, so empty blocks are folded i
 where finality ends, so that each tile is either final or not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A signed detection result is accepted in place of the proof file.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

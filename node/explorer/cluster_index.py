@@ -1,7 +1,5 @@
 """Counts the clusters of a batch across all its parts, and finds the most typical image of each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Prepares a batch's page, which presents all parts of the batch as one data set that visitors can filter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import islice

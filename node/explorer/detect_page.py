@@ -4,8 +4,6 @@ The image is uploaded only when the visitor presses the button. Before that, `st
 the browser and looks up only the hashes.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Final
 

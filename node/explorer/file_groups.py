@@ -4,8 +4,6 @@ A file list may have a million paths. Paths that differ only in their numbers th
 only a few examples of each series are kept.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections import Counter, defaultdict

@@ -3,8 +3,6 @@
 The folders are sorted by path, so a folder and its subfolders have consecutive numbers.
 """
 
-from __future__ import annotations
-
 import sys
 from array import array
 from bisect import bisect_left

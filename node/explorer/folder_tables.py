@@ -1,7 +1,5 @@
 """Indexes the label tables among a published folder's files, so that its page can filter by their columns."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from itertools import islice

@@ -4,8 +4,6 @@ It chooses sample images for each batch, and the most typical image of each clus
 It never chooses an image that is withdrawn, disputed, erased or hidden.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import islice

@@ -1,7 +1,5 @@
 """Serves the explorer's gallery pages: data sets, batches, groups of similar images, models and organisations."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

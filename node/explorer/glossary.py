@@ -1,7 +1,5 @@
 """Defines the glossary that explorer pages show in pop-ups when a visitor clicks a technical term."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final

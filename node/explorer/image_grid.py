@@ -1,7 +1,5 @@
 """Builds the paginated image grids of the explorer's block, batch and home pages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum

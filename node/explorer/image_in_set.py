@@ -1,7 +1,5 @@
 """Finds the data set that an image belongs to, and the image's path in it, for the image's page."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

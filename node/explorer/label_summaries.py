@@ -1,7 +1,5 @@
 """Indexes the labels that a batch's author has published, so that the batch's page can count and filter them."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -3,8 +3,6 @@
 The link is read by the parser that `facechain fetch` uses. Only requests that have failed come here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Prepares the overview on the network's page: registered images, block intervals and waiting statements."""
 
-from __future__ import annotations
-
 from itertools import islice, pairwise
 from statistics import median
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Provides what all explorer pages share: rendering in the common layout, form uploads and error pages."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Awaitable, Callable

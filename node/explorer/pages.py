@@ -3,8 +3,6 @@
 Each handler renders a template with the same views that the JSON API returns. No page changes any state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 from typing import Any, Final

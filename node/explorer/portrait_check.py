@@ -4,8 +4,6 @@ That is still only the node's word. Each page that shows it also gives the comma
 Outcomes are cached. A page waits only briefly for one; the check then goes on, and a later view shows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from enum import StrEnum
 from typing import Any, Final

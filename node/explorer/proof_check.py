@@ -3,8 +3,6 @@
 The checks are those of `facechain verify`. The node's own chain is taken to be the genuine one.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC

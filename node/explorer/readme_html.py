@@ -5,8 +5,6 @@ lead to an HTTP or HTTPS URL, a mail address, a heading of the README, or a file
 stays text. The parser needs quadratic time for some texts, so its time is limited.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import time

@@ -1,7 +1,5 @@
 """Finds the files of a published folder that its README links to."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -3,8 +3,6 @@
 All values are HTML-escaped, and an undefined template variable raises an error instead of rendering as blank.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from datetime import UTC, datetime

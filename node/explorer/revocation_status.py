@@ -4,8 +4,6 @@ Most images were registered only once, and no other statement refers to them ind
 the same status as its batch, so the batch is checked only once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from facechain.consensus.audit.batch_image_status import status_in_batch

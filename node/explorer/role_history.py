@@ -1,7 +1,5 @@
 """Says when and how a key got and lost its roles, for the pages of the network, the producers and the key."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Resolves the text in the explorer's search field: a height, a title, the name of a key or model, or a hash."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

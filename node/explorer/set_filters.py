@@ -5,8 +5,6 @@ never matched or counted, and a folder or value that only such images have is no
 request, because the indexes know nothing of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -9,8 +9,6 @@ one at a time. Requests wait for it briefly, without occupying a thread, and the
 The rest of a large set's page is also slow until the node's other caches are filled, so those pages have a lane too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress

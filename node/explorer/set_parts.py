@@ -1,7 +1,5 @@
 """Finds the parts that a page presents as one data set, and numbers their images from 0 across the parts."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass

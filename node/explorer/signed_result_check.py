@@ -3,8 +3,6 @@
 The checks are those of `facechain verify`. The node trusts its own key, and the certificates on its trust list.
 """
 
-from __future__ import annotations
-
 from operator import index
 from typing import TYPE_CHECKING, Any
 

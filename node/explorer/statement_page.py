@@ -1,7 +1,5 @@
 """Serves the page of a statement. A batch's link leads here, with the id of its only part or that of its group."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Generates, caches and serves thumbnails of the registered images that this node stores or can regenerate."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import time

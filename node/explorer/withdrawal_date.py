@@ -1,7 +1,5 @@
 """Finds out when a statement or an image was withdrawn, for the notice on its page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

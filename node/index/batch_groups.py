@@ -3,8 +3,6 @@
 A group is a batch that may be split into parts. Each part is a statement that names the group's id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import ClassVar, Final
 

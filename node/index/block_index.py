@@ -11,8 +11,6 @@ either answers from the newest blocks and says so, or raises `IndexIncomplete`. 
 reads all gaps itself.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import weakref

@@ -3,8 +3,6 @@
 Every function works inside the caller's transaction, and assumes that the block has been validated as needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter

@@ -9,8 +9,6 @@ search reads one short text for each data set. Titles and names are kept as they
 `hidden_text` before showing them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ A block's index rows depend only on the block, so disconnecting it derives the s
 them. Pixel and file hashes are kept separately, in sorted lists (see `store.record_runs`).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

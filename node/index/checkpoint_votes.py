@@ -5,8 +5,6 @@ recorded in later blocks. Few bodies have to be read to find them, because each 
 state changes) shows whether it changed a vote count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import count

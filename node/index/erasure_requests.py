@@ -5,8 +5,6 @@ Requests in blocks that were never searched are found later. And a request stays
 after a reorganisation or a restore. If the file is deleted, the blocks are searched again.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import struct

@@ -3,8 +3,6 @@
 A missing row must raise instead of giving an empty result, or an audit could overlook a lost withdrawal.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.node.repair_advice import DAMAGED_STORE
 from facechain.node.store.errors import NOTHING, StoreError

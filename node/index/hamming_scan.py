@@ -3,8 +3,6 @@
 `perceptual_index` falls back on this for hashes that its faster look-up tables do not cover.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence

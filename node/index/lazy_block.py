@@ -4,8 +4,6 @@ Code that needs every block loads those bodies one at a time. Code that only ann
 or peers skips them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 

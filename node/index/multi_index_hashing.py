@@ -9,8 +9,6 @@ A graph of near neighbours (HNSW) would miss some copies, and could not drop the
 block.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 

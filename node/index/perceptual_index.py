@@ -5,8 +5,6 @@ any blocks that it lacks, so it needs no notification of new blocks or reorganis
 remove perceptual hashes. The first search builds the index, so a node that is never searched has none.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from itertools import groupby

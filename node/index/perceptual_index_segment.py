@@ -3,8 +3,6 @@
 Such a range is a *segment*. The module `perceptual_index` combines segments to cover the chain.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

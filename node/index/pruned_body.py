@@ -5,8 +5,6 @@ other statements, such as withdrawals, are kept whole, so audits still see them.
 the index rows that can no longer be rebuilt from the body.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Pruning deletes a batch's records, but not its rows in the index of image hashes
 those, and so withholds the same files as any other node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ A longer branch without such a statement would undo it. Witnesses therefore vote
 block, as soon as they do for a registration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

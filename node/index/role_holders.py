@@ -1,7 +1,5 @@
 """Lists the keys that have a role, from one snapshot of the chain."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Role

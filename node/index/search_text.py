@@ -3,8 +3,6 @@
 The catalogue stores texts in this form, so a change here needs a new `block_index.FORMAT`.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from typing import Final
 

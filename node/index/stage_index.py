@@ -4,8 +4,6 @@ Models and measurements are always complete, because a proof cannot say that it 
 be indexed, the ledger state shows which of them have such a stage, and those are read first.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager

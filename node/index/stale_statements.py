@@ -4,8 +4,6 @@ They have no effect on the chain, but their authors have signed them. Calls read
 executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from threading import Lock
 

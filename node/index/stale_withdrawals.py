@@ -4,8 +4,6 @@ They have no effect. But a client that registers a lost batch again must know of
 somebody had taken back. Calls read the store, so make them in an executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

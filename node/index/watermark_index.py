@@ -4,8 +4,6 @@ A watermark contains the first bytes of its batch's *seed commitment*, a hash of
 number that the generator gave the image.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from typing import ClassVar, Final

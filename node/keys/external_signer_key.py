@@ -5,8 +5,6 @@ An external command makes the signatures. It reads the bytes to sign from standa
 be deterministic, as RFC 8032 specifies, because the key of an encrypted batch is derived from a signature.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from typing import Final, NoReturn, Self

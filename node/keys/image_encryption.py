@@ -8,8 +8,6 @@ files that it registered, and no two images share a nonce.
 Source: ``docs/formats.md``, section "Encrypted images".
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ It is created on first start. It is not encrypted, because a node must be able t
 signs only handshakes and detection results.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey

@@ -7,8 +7,6 @@ module `image_encryption`.
 Source: ``docs/protocol.md``, section "Payloads".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

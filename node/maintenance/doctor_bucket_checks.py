@@ -3,8 +3,6 @@
 Both functions take the section `uploads` of the node's status.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each check reports what it found and, if something is wrong, how to fix it.
 """
 
-from __future__ import annotations
-
 import errno
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The result of one check of `facechain doctor`. `node status` uses it too, so this module imports no check."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

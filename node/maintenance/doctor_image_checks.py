@@ -1,7 +1,5 @@
 """Finds image files that a power cut has emptied or shortened, for `facechain doctor`. The node may be running."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 

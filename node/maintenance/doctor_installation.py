@@ -3,8 +3,6 @@
 Such a machine may be used only to fetch and verify data sets, for example.
 """
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Iterator
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Says why a node is not connected to its configured peers, and which peers it turns away, for `doctor` and `node status`."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

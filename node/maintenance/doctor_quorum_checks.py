@@ -11,8 +11,6 @@ It reports:
 It never recommends a proposal that may have been made with a stolen key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final

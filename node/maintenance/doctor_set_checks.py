@@ -1,7 +1,5 @@
 """Describes which published sets are complete on a running node, for `doctor` and `node status`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final

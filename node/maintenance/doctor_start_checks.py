@@ -1,7 +1,5 @@
 """Reads the store, the keys and the TLS certificate as a starting node does, for `doctor`. Nothing is changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial

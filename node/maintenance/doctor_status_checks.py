@@ -1,7 +1,5 @@
 """Checks in a running node's status that its chain grows and its files are there, for `doctor` and `node status`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Defines the errors of the `db` commands, and helpers that compare stored data and report where it is damaged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import zip_longest

@@ -4,8 +4,6 @@ The process id in the lock file may come from another container and mean a diffe
 is therefore signalled only if it really has the lock file open.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Waiting loses nothing, so the plan first says how long that would take. The alte
 If some are final, that needs `--force`, and the keys that voted for them must be released afterwards.
 """
 
-from __future__ import annotations
-
 import os
 from bisect import bisect_right
 from datetime import timedelta

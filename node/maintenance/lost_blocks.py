@@ -1,7 +1,5 @@
 """Reads a store for the repairs that drop blocks, and counts and keeps the blocks that they are about to drop."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Opens an existing store for maintenance: either read-only, which works while a node runs, or locked for sole use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial

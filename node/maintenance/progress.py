@@ -1,7 +1,5 @@
 """Defines the callback through which long maintenance jobs report their progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 

@@ -4,8 +4,6 @@ After a downgrade, a store can have such blocks. They are not damaged, although 
 pass, and a repair would delete them.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.base.exit_codes import CodedError, ExitCode
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import HEADER_BYTES, unpack_header

@@ -5,8 +5,6 @@ height below which the node neither serves bodies nor reorganises. A crash thus 
 only pruned less far. Side branches that fork below that height are deleted first.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path

@@ -5,8 +5,6 @@ are unreadable or invalid are left out and reported, and the node downloads them
 is then kept, because a single server has no peer to ask.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field

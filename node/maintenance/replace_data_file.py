@@ -3,8 +3,6 @@
 The caller must hold the store's instance lock.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

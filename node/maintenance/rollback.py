@@ -8,8 +8,6 @@ Some statements are discarded so that the next block does not contain them again
 names, and the administrators' decisions in a block that is marked invalid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial

@@ -9,8 +9,6 @@ An imported store has no undo data at or below the snapshot, so it cannot reorga
 prove the checkpoints there. `db reindex` creates that data.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import deque
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The checksum detects truncation and accidental damage only. `snapshot.py` verifies the frames' contents.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import struct

@@ -6,8 +6,6 @@ the chain commits to the pixel hashes, so they can be checked. The file hashes c
 taken on trust from the snapshot's author.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import chain

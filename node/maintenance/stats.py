@@ -1,7 +1,5 @@
 """Implements `db stats`, which reports a store's contents and size. It only reads, so a node may be running."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

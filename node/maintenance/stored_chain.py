@@ -1,7 +1,5 @@
 """Reads the block hashes and the checkpoint of a stopped node, so that they can be compared with other records."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

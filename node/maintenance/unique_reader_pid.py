@@ -5,8 +5,6 @@ LMDB identifies readers by process id, and processes in different containers can
 therefore continues in a forked child.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

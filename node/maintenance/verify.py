@@ -5,8 +5,6 @@ checked before LMDB opens it, so that damage cannot crash the process. The table
 reported as not checked, because no hash on the chain covers them.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -5,8 +5,6 @@ copies the node's catalogue, and brings the copy up to date as a starting node w
 copy with a second catalogue that it builds from the store.
 """
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Checks the hashes and signatures of stored headers and bodies, for `facechain db verify` at levels 1 and 2."""
 
-from __future__ import annotations
-
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.base.signing import Purpose, verify_signature

@@ -3,8 +3,6 @@
 It takes damaged files out of the image store, as a running node does, so that the next start replaces them.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finds missing, wrong and extra rows in the store's lookup tables (indexes), for `db verify` at level 3."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 

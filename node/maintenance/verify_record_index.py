@@ -5,8 +5,6 @@ block bodies and compared with the stored one. Rows of pruned bodies cannot be r
 and their stored checksum are checked.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.consensus.base.kv import Bucket

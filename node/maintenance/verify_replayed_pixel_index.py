@@ -5,8 +5,6 @@ each cover a range of blocks. To limit memory, large runs are dropped, and are r
 checked if they are needed again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines the levels, the report and the shared context of `db verify`. The checks are in the `verify*` modules."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import IntEnum
 

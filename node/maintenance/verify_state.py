@@ -5,8 +5,6 @@ names, checks the state root at every height, and rebuilds the oldest state's tr
 replays all blocks from block 0 instead.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Provides a temporary ledger state for `db verify`, in an LMDB file so that its size is not limited by memory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Keeps one author's statements in the mempool in sequence order, and tracks their size. It validates nothing."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass

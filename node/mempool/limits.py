@@ -4,8 +4,6 @@ A statement that breaks a consensus rule is rejected with a `RuleViolation`. The
 current contents of this node's pool.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,8 +4,6 @@ A new statement is checked against this state, so that all pooled statements are
 tracked per statement, so that any statement can be removed again. Nothing is written to the store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice

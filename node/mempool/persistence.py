@@ -18,8 +18,6 @@ Each method closes its read transaction before it writes, as the store requires.
 the chain state may call these methods, so the tip cannot move between the read and the write.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress

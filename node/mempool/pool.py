@@ -13,8 +13,6 @@ One thread at a time may change the pool, while others may use `leaves`, `get`, 
 `batches_with`, `offered_sequence` and iteration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from facechain.consensus.base.errors import RuleViolation

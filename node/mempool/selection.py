@@ -3,8 +3,6 @@
 Each statement is applied to the state left by those selected before it, so the list as a whole is valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 

@@ -11,8 +11,6 @@ Authors on one node share in the same way. When the allowance is used up, author
 statements than the others may still submit, so one busy author cannot lock the others out.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Container
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ buckets by the rest of that keyed hash, so that authors cannot choose which rows
 Rows are never removed. The mempool checks each result against its batch, and replaces an index that is mostly stale.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from struct import Struct

@@ -3,8 +3,6 @@
 This module imports only the standard library, so that worker processes start quickly.
 """
 
-from __future__ import annotations
-
 import ctypes
 from collections.abc import Callable, Mapping
 from enum import StrEnum

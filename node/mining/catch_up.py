@@ -14,8 +14,6 @@ The deletion of hidden batches waits too. On a node that does not mine, one conf
 the store has its final blocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

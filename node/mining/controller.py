@@ -11,8 +11,6 @@ The chain, the clock and the nonce search are passed in as interfaces, so this m
 store nor the network.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Collection, Coroutine, Sequence

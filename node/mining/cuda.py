@@ -7,8 +7,6 @@ Triton is installed with torch (the `producer` extra). With `TRITON_INTERPRET=1`
 which gives the same results but is far too slow for mining.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

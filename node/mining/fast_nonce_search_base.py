@@ -4,8 +4,6 @@ The few nonces that pass this filter are confirmed with `hashlib`. Each backend 
 `hashlib` before it is used. This module imports only the standard library.
 """
 
-from __future__ import annotations
-
 import struct
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ nonce costs one compression (`docs/protocol.md`, "Blocks"). This module imports 
 that worker processes start quickly.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from typing import Final

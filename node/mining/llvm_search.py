@@ -4,8 +4,6 @@ This module picks the fastest SHA-256 implementation from :mod:`.sha256_llvm`, c
 through ctypes, which releases the GIL during the search.
 """
 
-from __future__ import annotations
-
 import ctypes
 import struct
 from collections.abc import Mapping, Sequence

@@ -10,8 +10,6 @@ allowance, and empty blocks wait until it is paid back. The few empty blocks for
 registration may use a small part of it. This is a convention, not a consensus rule.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final

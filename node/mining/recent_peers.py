@@ -4,8 +4,6 @@ A second node usually dials the first, whose settings then name no peer. After a
 first knows that another node may have its newest blocks (see `catch_up`).
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Iterable

@@ -17,8 +17,6 @@ This compresses one block of 16 words into `state`. It computes the midstate, wh
 longer than the whole search for an easy block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import reduce

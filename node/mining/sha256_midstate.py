@@ -1,7 +1,5 @@
 """SHA-256's constants and compression function in plain Python, for the midstate that `hashlib` does not expose."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from itertools import count, islice

@@ -1,7 +1,5 @@
 """Recognises a node that is meant to run without peers, so that `doctor` and the alerts do not ask for any."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -9,8 +9,6 @@ Random delays would not do, since two producers may draw nearly the same one. `t
 measures the effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from itertools import islice, takewhile
 from typing import Final

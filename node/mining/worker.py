@@ -9,8 +9,6 @@ Ctrl-C to its parent and exits when standard input closes, so it never outlives 
 have fixed sizes, except for the text of a backend failure.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -4,8 +4,6 @@ The pool starts the processes, gives each a part of the nonce space, verifies th
 restarts any that die. It sees only a header prefix and a target, never a whole block.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

@@ -4,8 +4,6 @@ The node asks each outbound peer for addresses, answers each inbound peer once, 
 and forwards newly learned ones to a few peers. The address book decides which addresses to keep.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ Decisions depend on a peer's address and node key. The policies are in `rules.ba
 `message_loop` handles the traffic of admitted peers.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import OrderedDict

@@ -5,8 +5,6 @@ credits those that sent something new, which protects them from being disconnect
 also runs the timers for downloading blocks and relaying statements.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -7,8 +7,6 @@ An address is not an identity: a name or a load balancer may lead to another nod
 share an address. So whatever a dial has found out about an address is checked again later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -6,8 +6,6 @@ used sequence number, and of statements in stale blocks. It runs on the event lo
 a worker thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence

@@ -6,8 +6,6 @@ modules, `admission` decides which peers may connect, `dialer` opens outbound co
 passes received blocks and statements to the chain and the mempool.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import logging

@@ -4,8 +4,6 @@ They are the address book, admission control, the dialer, the listener, and the 
 the peers' messages. This module also saves the address book and the bans, periodically and at shutdown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

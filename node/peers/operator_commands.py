@@ -3,8 +3,6 @@
 Each command takes effect on the open connections and is saved to the store before it returns.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Peers accept only numeric addresses from each other. The node therefore looks up
 that, because a container's name may appear late and its address may change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

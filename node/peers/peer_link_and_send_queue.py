@@ -3,8 +3,6 @@
 Messages are sent in order, except that images and other files are sent only when nothing else is queued.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

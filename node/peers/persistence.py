@@ -6,8 +6,6 @@ Anchors are the block-relay peers to reconnect to after a restart. They are writ
 and deleted at the next start, so that a node which an anchor crashed does not return to it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

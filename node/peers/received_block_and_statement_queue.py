@@ -3,8 +3,6 @@
 The queue is bounded in bytes. While it is full, the node stops reading from its peers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -3,8 +3,6 @@
 These statements have just left the mempool, but a peer that is still downloading the block may request them.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.base.sized_cache import SizedCache

@@ -11,8 +11,6 @@ The report ends when the peer disconnects or returns to this chain. Nothing here
 follows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

@@ -4,8 +4,6 @@ A node whose API is closed to visitors admits only named peers. If its store dat
 may name none of those that it depends on. Its first start then stops, and leaves the choice to the operator.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ A proof holds as of one block: the newest checkpoint if possible, otherwise the 
 `consensus.audit.absence_file`.
 """
 
-from __future__ import annotations
-
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 

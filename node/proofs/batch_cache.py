@@ -4,8 +4,6 @@ An entry also holds results that are the same for all images of the batch, such 
 Request handlers add these as they compute them, and they are valid until the tip changes.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import Any, Final

@@ -3,8 +3,6 @@
 These are the facts of `revocation_status` without their texts. They are also known for a pruned batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, Self

@@ -6,8 +6,6 @@ picks as few links as possible, collects their votes and caches them. Clients ve
 `consensus.audit.checkpoint_chain`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress

@@ -4,8 +4,6 @@ Rebuilding them is slow, and impossible once the data is pruned. The file is ver
 when it is read, so damage only costs a rebuild.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Nearly all images have neither count. A proof of absence depends only on the pla
 state's tree, and a bulk audit asks about far more images than the tree has such places.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.consensus.base.encoding import pack

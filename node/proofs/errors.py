@@ -1,7 +1,5 @@
 """Defines the error for a proof that needs data which this node does not store."""
 
-from __future__ import annotations
-
 from facechain.consensus.base.exit_codes import CodedError
 
 

@@ -5,8 +5,6 @@ measurements of the model, and withdrawals. It also has attestations, which say 
 same pixels again. Clients verify the file with `consensus.audit.evidence_verification`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

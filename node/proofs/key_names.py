@@ -3,8 +3,6 @@
 `consensus.audit.key_names` decides which names are valid and which are confusingly similar.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

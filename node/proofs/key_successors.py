@@ -1,7 +1,5 @@
 """Follows a signing key through its rotations on the node's own chain."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.consensus.audit.counting_statements import disputed_since

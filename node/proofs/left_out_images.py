@@ -7,8 +7,6 @@ the status of those batches, and examine images only if a status has changed.
 Calls read the store, so make them in an executor.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ An auditor needs a trusted block to verify proofs against. The node uses its own
 its whole chain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from typing import Final

@@ -4,8 +4,6 @@ The store keeps only the current state. A proof needs a few tables (buckets) of 
 only the Merkle roots of the others, so nothing else is reconstructed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ Those bytes are cached until the tip changes. The modules `evidence_collector` a
 parts of a proof from the chain.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from facechain.consensus.audit.proof_file_format import Evidence, RecordProof

@@ -17,8 +17,6 @@ A stage is included together with its withdrawals or not at all. Withdrawals tha
 and attestations by disputed keys, are left out everywhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final

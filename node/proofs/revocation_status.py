@@ -4,8 +4,6 @@ The node has validated its blocks, so it reads the facts directly instead of ver
 `consensus.audit.combine_registrations` then draws the same conclusion as in an audit.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

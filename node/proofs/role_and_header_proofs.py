@@ -4,8 +4,6 @@ One kind proves a key's role at the tip. The other proves that each header was s
 allowed to. Clients verify them with `consensus.audit.state_proof` and `consensus.audit.light_client`.
 """
 
-from __future__ import annotations
-
 from threading import Lock
 from typing import Final
 

@@ -5,8 +5,6 @@ checkpoints with the same voters prove the same, so a checkpoint chain can use o
 them. The summary keeps those, and is brought up to date from the new blocks alone.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ form of each value is checked here; whether a port is free or a key exists is ch
 # `_setting` only makes dataclass fields, which is what RUF009 cannot see.
 # ruff: noqa: RUF009
 
-from __future__ import annotations
-
 import dataclasses
 import difflib
 import json

@@ -8,8 +8,6 @@ directory could have edited it or redirected the path with a link.
 Only root can take on another user's rights. Anybody else follows another user's settings only to that user's own files.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -3,8 +3,6 @@
 The peer port serves files too, so an API on loopback does not keep them private.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

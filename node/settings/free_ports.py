@@ -4,8 +4,6 @@ The choice is made once, at the first start, and is kept in `ports.toml` in the 
 in the format of `config.toml`, and every other source of settings overrides it.
 """
 
-from __future__ import annotations
-
 import errno
 import random
 import socket

@@ -1,7 +1,5 @@
 """Finds the network to which a data directory belongs."""
 
-from __future__ import annotations
-
 from facechain.system.data_dir import DataDir
 
 

@@ -5,8 +5,6 @@ keeps the API address after the node has stopped. In a directory without `last-s
 the address comes from the settings.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

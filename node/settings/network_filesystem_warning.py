@@ -1,7 +1,5 @@
 """Recognises a data directory on a network share, where the store's memory mapping and locks are not reliable."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from typing import Final

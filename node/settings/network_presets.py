@@ -3,8 +3,6 @@
 A preset only supplies the initial values. A network's rules are those in its genesis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import replace
 from types import MappingProxyType

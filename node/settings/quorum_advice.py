@@ -6,8 +6,6 @@ others can replace a lost one. A single administrator is exempt from that, becau
 The module also has the commands that advice gives to administrators. Each puts its own key's name in place of `ADMIN`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

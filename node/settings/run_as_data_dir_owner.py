@@ -9,8 +9,6 @@ the user at once (see `new_file_owner`). Any others, such as those of Ray's work
 For any user but root, nothing in this module has an effect.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterable, Iterator

@@ -4,8 +4,6 @@ One signs the C2PA manifests of images that the node labels as AI-generated ("ma
 results of the node's detector for such images.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -9,8 +9,6 @@ network exists. If the setup is interrupted, the temporary file shows which keys
 attempt. The next attempt moves those keys aside, and starts again.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from contextlib import ExitStack, suppress

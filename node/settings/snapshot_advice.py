@@ -4,8 +4,6 @@ An auditor knows only the administrators of the genesis. After they have changed
 checkpoint that introduced the new ones. A node proves that checkpoint with undo data, which a snapshot lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parses hand-edited TOML files, and names the usual causes of their syntax errors."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from typing import Any, Final

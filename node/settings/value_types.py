@@ -4,8 +4,6 @@ A parser raises `ValueError` for an invalid value, and `config` turns that into 
 `SettingType.expected` and `SettingType.fault`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -6,8 +6,6 @@ date. The marker is in the store's folder so that a partial copy of a backup can
 without it, and pass for a complete backup of the kind that has no list.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, replace
 from enum import StrEnum

@@ -3,8 +3,6 @@
 A store with this marker may lack blocks that its node has signed, and the miner must not sign those heights again.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

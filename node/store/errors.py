@@ -1,7 +1,5 @@
 """Defines the store's exceptions. Each has a stable code and a one-line message, and most have advice."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -3,8 +3,6 @@
 The lock is released however the process ends, and forked children do not keep it alive.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import weakref

@@ -12,8 +12,6 @@ Keys are 1 to 511 bytes and sort bytewise, values are any bytes, and buckets are
   both raise `StoreMisuse`. Keep reads short, and never hold one across an `await`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from typing import Protocol, Self

@@ -1,7 +1,5 @@
 """Translates LMDB's exceptions into the store's own, with advice for the operator."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 import sys

@@ -5,8 +5,6 @@ The file's length is therefore compared with its newest meta page first. The lay
 LMDB 0.9 and 1.0, 64 bit, in native byte order.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ returns, its changes survive SIGKILL and power loss, and a crash at any point le
 The memory map grows as needed. An open store must not be used across a fork.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterator

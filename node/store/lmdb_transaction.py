@@ -1,7 +1,5 @@
 """Implements the store's `Reader` and `Writer` on an LMDB transaction, which `lmdb_store` begins and ends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ copied only if it changes while a read is open. A test can pass a callback, `on_
 each operation and can make it fail as a crash would.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping

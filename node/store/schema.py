@@ -4,8 +4,6 @@ Heights, sizes and indexes in keys are big-endian, so that keys sort in numeric 
 bytes.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final
 

@@ -5,8 +5,6 @@ Threads are tracked by id, so a call that would wait for its own thread raises a
 deadlocking.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

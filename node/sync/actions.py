@@ -4,8 +4,6 @@ A state machine is given messages, events and the time, and returns a list of ac
 simulator, carries them out.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from facechain.consensus.block import Block

@@ -4,8 +4,6 @@ It also decides whether a peer's chain is worth downloading, and whether the pee
 announce headers and then withhold the bodies, so its headers alone do not show that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 

@@ -5,8 +5,6 @@ each payload against its statement header. A peer can therefore delay a body but
 one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from facechain.consensus.base.errors import RuleViolation

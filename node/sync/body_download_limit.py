@@ -4,8 +4,6 @@ A requested body counts with its full size, or as one chunk while its size is un
 pending request counts with the bytes received so far. One body is always allowed, however large.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 This module only stores the state; `body_requests` decides what to request from which peer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, ItemsView, Iterator, Mapping
 from dataclasses import dataclass
 from operator import attrgetter

@@ -6,8 +6,6 @@ whose bodies are withheld thus cannot block another. A body that its header show
 requested. `body_sync` handles the replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from heapq import nsmallest
 from itertools import tee

@@ -3,8 +3,6 @@
 A body that is fetched in chunks, or by several peers, is thus read from the store and encoded only once.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass

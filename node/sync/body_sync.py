@@ -4,8 +4,6 @@ Newly announced blocks are rebuilt from the mempool where possible. The module `
 peer is asked for what.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from facechain.consensus.base.errors import DecodeError, RuleViolation

@@ -13,8 +13,6 @@ probably died, which TCP may not report for minutes. Connections often die toget
 otherwise wait out the normal timeout for every peer that had announced the block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping
 
 from .actions import PeerId

@@ -13,8 +13,6 @@ The evidence and the cache of seen statements are bounded by `EquivocationLimits
 the proof of work and signature of a header, and the signature of a statement.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

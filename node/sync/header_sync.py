@@ -8,8 +8,6 @@ First :meth:`HeaderSync.sift` selects the headers to store, which costs only a h
 :meth:`HeaderSync.store` stores them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile

@@ -6,8 +6,6 @@ peer that is first to deliver a block takes the slot of the peer that delivered 
 peer never replaces the only outbound one, because an attacker can easily connect and be fast.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from .actions import PeerId

@@ -7,8 +7,6 @@ Each peer has at most one pending request, and only a few peers have one at a ti
 statements never queue behind many images.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice

@@ -4,8 +4,6 @@ The newest blocks come first, and files that no peer had are retried with expone
 does the fetching.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from heapq import nlargest
 from typing import Final

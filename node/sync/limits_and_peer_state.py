@@ -1,7 +1,5 @@
 """Defines the data that `synchronizer` works with: its limits, its interface to the chain, and its state for each peer."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -12,8 +12,6 @@ Signatures are slow to verify, so they are checked only when the released header
 no I/O and does not change the block tree.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, field

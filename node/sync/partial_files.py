@@ -5,8 +5,6 @@ neither peer is blamed. From then on, the finishing peer is asked to continue on
 A forged part therefore wastes at most one transfer on each connection.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

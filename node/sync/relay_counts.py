@@ -4,8 +4,6 @@
 and statements, but not message framing.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

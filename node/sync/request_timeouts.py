@@ -6,8 +6,6 @@ statements and image files share one `ReplyClock` per peer. The clock also knows
 progress on the connection, because such a transfer delays every request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -8,8 +8,6 @@ them, and checks the file when it is complete.
 Source: ``docs/wire.md``, section "Published sets".
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

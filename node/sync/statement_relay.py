@@ -19,8 +19,6 @@ queue. A peer that times out several times in a row is disconnected without a pe
 `node.peers.chain_bridge` connects this machine to the mempool, and `synchronizer` relays blocks.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The message is needed because some peers get no announcement of the newest block
 sent the block, or got it from another node. They would otherwise not learn that this node has it too.
 """
 
-from __future__ import annotations
-
 
 class StatusThrottle:
     """Decides when to report a changed tip to peers in a new `Status` message."""

@@ -5,8 +5,6 @@ mislead the estimate by merely claiming a height. Peers that have timed out coun
 offers a chain.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -21,8 +21,6 @@ The caller passes messages and monotonic time in seconds to the `on_*` methods o
 out the returned actions. This module connects no blocks: it emits complete ones as `BlockReady`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import islice
 

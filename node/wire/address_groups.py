@@ -5,8 +5,6 @@ book slots and connections are therefore rationed by group. Each loopback or pri
 own, because a test network or an office has no other kind.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network

@@ -4,8 +4,6 @@ A received frame is checked in this order: known type, the type's size limit, ca
 values. Nothing is parsed until its size is known to be allowed.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 from facechain.consensus.base.encoding import MAX_ITEMS_DEFAULT, pack, unpack

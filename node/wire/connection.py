@@ -5,8 +5,6 @@ A `PeerConnection` wraps a WebSocket with a bounded send queue, a writer task, a
 caller. Every way in which the connection can end is reported as a `WireError`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

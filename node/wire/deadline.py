@@ -5,8 +5,6 @@ starting and stopping only assign a variable. One timer keeps running, and when 
 rescheduled for the remaining time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Puts the usual reasons why a peer cannot be reached into words, each with what to do about it."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -4,8 +4,6 @@ An exception's `misbehaviour` flag says whether the peer broke the protocol and 
 merely slow, unreachable or incompatible. Penalties are applied outside this package.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Self
 

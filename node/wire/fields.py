@@ -4,8 +4,6 @@ A message class annotates its fields with them, as in `Annotated[int, Uint(64)]`
 annotations. Values are validated both when decoding and when encoding, and an invalid one raises DecodeError.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from dataclasses import dataclass
 from enum import IntEnum

@@ -5,8 +5,6 @@ The handshake authenticates the new node's key, so the peer can apply its allow 
 peer then sends one frame, which is either the genesis or a Disconnect. `transport` does the I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, cast

@@ -11,8 +11,6 @@ sides, and leaves all network I/O to its caller.
                ◄───────────── Proof
 """
 
-from __future__ import annotations
-
 import hmac
 from collections import deque
 from collections.abc import Callable

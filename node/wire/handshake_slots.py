@@ -5,8 +5,6 @@ of the slots. When all slots are taken, a newcomer from a range with few sockets
 the range with the most.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from .address_groups import network_group

@@ -3,8 +3,6 @@
 No file names are included, because each file is identified by its SHA-256.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -5,8 +5,6 @@ nodes. Those with scope "policy" are each node's own choice. The size and rate l
 types are in `messages.MESSAGES`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Opens the listening TCP sockets of the peer port and the HTTP API."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Final

@@ -5,8 +5,6 @@ statements are opaque bytes here, which higher layers decode and validate. A *le
 identifies a signed statement, and is also its leaf in the Merkle tree of a block's body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum, IntFlag, StrEnum

@@ -5,8 +5,6 @@ them would stop the node from serving blocks and files, and from exiting. So eac
 own, which all callers share while it runs. Only the operator can give the node names, which bounds the threads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

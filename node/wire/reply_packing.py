@@ -4,8 +4,6 @@ A reply with statements is filled up to 1.25 MiB (`CHUNK_BYTES`), which is enoug
 statement. It can be larger only if it also lists the hashes of all statements in an unusually long block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

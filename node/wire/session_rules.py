@@ -6,8 +6,6 @@ messages are paced at a fraction of the allowed rates, so an honest node stays w
 if the peer reads a minute's backlog at once.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from types import MappingProxyType

@@ -7,8 +7,6 @@ rate. A peer below that rate earns less time than it uses, and eventually times 
 Whole frames that arrive promptly earn nothing, so a peer cannot delay an answer by sending other messages.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.system.tcp_progress import TcpProgress

@@ -5,8 +5,6 @@ down as time passes and grows with the bytes transferred. The transfer is aborte
 up. That happens after a stall, or after long enough below the minimum rate.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

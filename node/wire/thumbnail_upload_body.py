@@ -5,8 +5,6 @@ same. The body consists of the author's public key, the author's signature, and 
 is preceded by the file hash of its original image.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Clients do not validate the certificate. Instead, peers prove their identity in 
 which follows the TLS one and binds the node's key to the certificate's hash.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import ssl
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ is accepted.
 A new node has no genesis yet, and so no network id for that handshake. It asks for the genesis at the path /genesis.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -6,8 +6,6 @@ that a killed process leaves behind.
 
 # ruff: noqa: PTH105, PTH120 - thousands of small images are written at once, and paths as objects would double the time
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 A plain `read(limit)` would allocate the whole limit, however small the file is.
 """
 
-from __future__ import annotations
-
 import os
 from typing import BinaryIO, Final
 

@@ -4,8 +4,6 @@ It recognises hidden and system files, decodes the names of zip members, and nor
 It works on names alone and does no I/O.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import unicodedata

@@ -5,8 +5,6 @@ are limited. Every source takes `error`, the exception class to raise, so that c
 hierarchy.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

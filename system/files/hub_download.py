@@ -1,7 +1,5 @@
 """Downloads a file from huggingface.co, and fails at once if there is no connection."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

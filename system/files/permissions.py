@@ -4,8 +4,6 @@ Only the owner should have access. Container platforms give a group access too, 
 mounted secret that cannot be changed, and a volume that Kubernetes' `fsGroup` has made group-writable.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

@@ -4,8 +4,6 @@ The types of s3fs's exceptions are not enough for that: a missing bucket looks l
 file like a wrong password. So the rule reads the server's own error code, which botocore attaches.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 from enum import Enum, auto

@@ -7,8 +7,6 @@ botocore's, and a silent server would take many minutes to fail. `S3Client` adds
 download that broke off, ends an upload to a silent server, and reads the credentials again when they are refused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import math

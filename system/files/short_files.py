@@ -4,8 +4,6 @@ A file that was not flushed to disk can keep its name but lose its end. File sys
 the size of such a file is a multiple of the sector size. Only the few files with such a size need to be read.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator

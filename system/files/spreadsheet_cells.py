@@ -1,7 +1,5 @@
 """Keeps text that is written into a CSV file from being evaluated by a spreadsheet."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

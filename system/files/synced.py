@@ -7,8 +7,6 @@ syncing, and calls `sync_files` or `sync_tree` before it reports success or dele
 
 # ruff: noqa: PTH116, PTH120 - thousands of small images are synced at once, and paths as objects would double the time
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Lists and reads the files in an untrusted tar archive, such as a shard of a WebDataset, without unpacking it."""
 
-from __future__ import annotations
-
 import io
 import os
 import posixpath

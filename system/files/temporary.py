@@ -11,8 +11,6 @@ for ever, because a container gets a new host name at each start. A leftover fil
 
 # ruff: noqa: PTH104, PTH108, PTH118, PTH208 - thousands of small images are written at once, and paths as objects would double the time
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

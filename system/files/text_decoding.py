@@ -4,8 +4,6 @@ Windows editors put a byte-order mark before UTF-8, and save "Unicode" as UTF-16
 recognises these. A code page such as Windows-1250 is never guessed, because a wrong guess silently changes names.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata

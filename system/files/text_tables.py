@@ -4,8 +4,6 @@ This module alone decides on a table's delimiter, its header row, the column tha
 counts as a number. The callers decide what the other columns mean, and what to do about a table that is rejected.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import json

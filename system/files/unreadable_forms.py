@@ -1,7 +1,5 @@
 """Recognises files that stand where data should be and cannot be read as it, and says what to do about them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 The caller opens the stream. The limits that nested archives share are in `zip_bomb_limits`.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import zlib

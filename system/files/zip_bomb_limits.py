@@ -4,8 +4,6 @@ Each limit has a fixed part and a part that grows with the size of the archives 
 members declare can be relied on, because `zipfile` never unpacks more than that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import IO, Final
 from zipfile import ZipFile

@@ -1,7 +1,5 @@
 """Limits how much memory the tasks that run at the same time may need together."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

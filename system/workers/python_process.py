@@ -4,8 +4,6 @@ A worker is a new interpreter, and not a fork. It inherits no lock, thread or ra
 `multiprocessing`, it does not import the caller's script, which therefore needs no `__main__` guard.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Joins a Ray cluster, or starts one on this machine. It needs the extra `ray`."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -4,8 +4,6 @@ Another release may find other faces, or filter other images, without any error.
 task makes the comparison itself before it loads the work. That also means that an empty cluster has nothing to wait for.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from typing import Any, Final

@@ -4,8 +4,6 @@ With `HOST:PORT`, Ray expects to find one of the cluster's nodes on this machine
 sockets, its native code ends the process with a stack trace, which no Python code can catch.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

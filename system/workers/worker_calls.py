@@ -5,8 +5,6 @@ dies, its call and all later calls also run in the caller's process. The caller 
 results and errors as from direct calls.
 """
 
-from __future__ import annotations
-
 import pickle
 import threading
 import time

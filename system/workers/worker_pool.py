@@ -4,8 +4,6 @@ The parent sends a worker one set-up message and then requests, and waits for th
 any bytes. The worker's side of this exchange is `serve`.
 """
 
-from __future__ import annotations
-
 import os
 import queue
 import signal

@@ -9,8 +9,6 @@ With `--sides`, it compares values of `matching_side` instead, on the 1,500 face
 Run: make bench BENCH=adaptation ARGS="CROPS WORK"
 """
 
-from __future__ import annotations
-
 import argparse
 import secrets
 from dataclasses import replace

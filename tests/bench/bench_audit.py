@@ -7,8 +7,6 @@ kept connections, in turns with a server that answers with the same bytes and do
 Run: PYTHONPATH=tests python tests/bench/bench_audit.py [RECORDS] [ROUNDS]
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

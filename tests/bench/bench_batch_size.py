@@ -6,8 +6,6 @@ for IMAGES of that side and for a tenth of them, with a generator that costs alm
 Run: PYTHONPATH=tests python tests/bench/bench_batch_size.py portraits|SIDE IMAGES
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

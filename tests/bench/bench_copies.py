@@ -6,8 +6,6 @@ docs/benchmarks.md, section "Watermarks". Each copy goes through the two steps t
 a watermark: the watermark is read, and the copy is compared with the marked image. Perceptual hashes are not used.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import math

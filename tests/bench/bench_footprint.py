@@ -6,8 +6,6 @@ the median of five such times.
 Run: PYTHONPATH=tests python tests/bench/bench_footprint.py [SECONDS]
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

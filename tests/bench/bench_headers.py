@@ -7,8 +7,6 @@ The figures are medians of three rounds, each with a new store.
 Run: PYTHONPATH=tests python tests/bench/bench_headers.py [BLOCKS …]
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import subprocess

@@ -18,8 +18,6 @@ The figures are medians of three rounds, each with a new network. `answers` and 
 Run: PYTHONPATH=tests python tests/bench/bench_load.py [NODES] [SECONDS] [MAX_OUTBOUND]     (20 nodes need 3 GiB)
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

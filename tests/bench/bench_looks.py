@@ -5,8 +5,6 @@ Prints one JSON line. Run: python tests/bench/bench_looks.py [--count N] [--imag
 in docs/benchmarks.md, section "Matching", are its output.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

@@ -14,8 +14,6 @@ the first half, in which a node also fills the table that holds a copy of the st
 outbox of the client are taken after a tenth of `--images`, and after each half.
 """
 
-from __future__ import annotations
-
 import os
 
 os.environ.update(OMP_NUM_THREADS="1", OPENBLAS_NUM_THREADS="1")

@@ -13,8 +13,6 @@ node's own, `file` (RssFile, and RssShmem for a store in /dev/shm) pages of file
 the system takes back when it needs them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -7,8 +7,6 @@ Both are medians of ROUNDS (default 5).
 Run: PYTHONPATH=tests python tests/bench/bench_paper.py [BLOCKS] [ROUNDS]
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -6,8 +6,6 @@ graphics card, `graphics_hashes_per_second` is the median of as many runs on it.
 Run: PYTHONPATH=tests python tests/bench/bench_pow.py [ROUNDS] [WORKERS]
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -8,8 +8,6 @@ Assignments as for `train --set` may follow, each after a comma.
 Run: make bench BENCH=private_recipe ARGS="celeba64.zip WORK ppsa-paper ppsa-plus:1:0.1 ppsa-plus:1:0.1,discriminator.init=he"
 """
 
-from __future__ import annotations
-
 import argparse
 import secrets
 from dataclasses import replace

@@ -8,8 +8,6 @@ files in memory, which no program that writes the same files can avoid.
 Run: PYTHONPATH=tests python tests/bench/bench_produce.py [IMAGES] [ROUNDS] [GENERATOR]
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

@@ -10,8 +10,6 @@ Needs `litecoind` (Debian: apt-get install litecoind); without it only facechain
 Run: PYTHONPATH=tests python tests/bench/bench_propagation.py [ROUNDS] [STATEMENTS_PER_BLOCK …]
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import statistics

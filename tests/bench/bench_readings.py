@@ -7,8 +7,6 @@ and the table of copies in docs/benchmarks.md, section "Matching", is from its o
 Copies are made as people make them: the face is enlarged to 256 pixels, changed, and saved as a JPEG of quality 90.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

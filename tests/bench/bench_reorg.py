@@ -6,8 +6,6 @@ A store on disk follows one chain, takes the blocks of another one as a side bra
 `rss_anon_mb` is the most memory of its own that the process had during that move, `before_mb` what it had before.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

@@ -9,8 +9,6 @@ is planted among the records. The other records are drawn to be distributed as t
 would flatter an index; `--uniform` takes those.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -12,8 +12,6 @@ The images are cut from the photographs in `--photographs`. Without that option 
 Run: PYTHONPATH=tests python tests/bench/bench_submit.py [CASE ...] [--photographs FOLDER] [--rounds N] [--nodes N]
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import io

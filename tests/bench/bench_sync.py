@@ -7,8 +7,6 @@ that catches up from another, null where that is not installed (Debian: apt-get 
 Run: PYTHONPATH=tests python tests/bench/bench_sync.py [EMPTY_BLOCKS] [BUSY_BLOCKS] [STATEMENTS_PER_BLOCK]
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -8,8 +8,6 @@ health check, the status and a submission wait while 32 visitors ask for pages. 
 Run: PYTHONPATH=tests python tests/bench/bench_year.py FOLDER [ROUNDS]
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

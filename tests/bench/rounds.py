@@ -1,7 +1,5 @@
 """Combines the figures of a benchmark's rounds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import Any

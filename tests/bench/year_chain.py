@@ -6,8 +6,6 @@ do not exist, as after `--no-objects`, and there are no empty blocks between the
 Run: PYTHONPATH=tests python tests/bench/year_chain.py FOLDER ROUNDS
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

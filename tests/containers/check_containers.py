@@ -9,8 +9,6 @@ profile is left out. The Kubernetes manifests are checked against
 their schema. The last line of stdout is JSON; exit code 0 means that everything passed, 5 that something is missing here.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import hashlib

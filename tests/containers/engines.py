@@ -1,7 +1,5 @@
 """Two ways to build the images and run the services of a compose file: Docker, and buildah without a daemon."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Flip one bit of a store's file and see whether `verify` level 3 finds it, or it changed nothing that is read."""
 
-from __future__ import annotations
-
 import random
 import tempfile
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What a node under test goes through, in order: blocks of several branches, submissions, prunings. Seeded."""
 
-from __future__ import annotations
-
 import pickle
 import random
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ silent). Started again without the fault, it ends with the state hash of a node 
 bits of the file are flipped (see `bit_flips.py`). The last line of output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

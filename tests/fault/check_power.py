@@ -8,8 +8,6 @@ It needs root, and moves into namespaces of its own, with which all mounts and p
 The last line of output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import importlib

@@ -7,8 +7,6 @@ which is short. At the end the producer finishes its round, and the chain is com
 The last line of output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import hashlib

@@ -8,8 +8,6 @@ stays away for some images. At the end a new client empties the outbox, and the 
 The last line of output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

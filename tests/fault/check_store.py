@@ -9,8 +9,6 @@ the child told so. At the end of each life the store has the state hash of a nod
 line of output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

@@ -4,8 +4,6 @@ Usage: store_child.py STORE SCRIPT [MAP_BYTES]. It says on stdout, unbuffered, w
 believes nothing else. `refused` is an error of the store that it was told of; it then ends with code 3.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Targets of `consensus/`: everything that a stranger's bytes can reach, and what the store keeps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache

@@ -6,8 +6,6 @@ a target goes to `regressions/NAME/`, which the tests replay for ever. With --ke
 smallest set of inputs with the coverage of all that was found.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import importlib.util

@@ -1,7 +1,5 @@
 """Targets that read files: of `node/`, of `cli/`, and the answers that the commands get."""
 
-from __future__ import annotations
-
 import atexit
 import io
 import json

@@ -4,8 +4,6 @@ Owns the making of inputs that plain changes of bytes would hardly ever reach. E
 `random.Random` that is handed in, so the fuzzer and hypothesis share it.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import struct

@@ -1,7 +1,5 @@
 """Targets of `node/` below the files: the wire, the rows of the store, the API's parameters."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Small pictures in every format that is decoded, for the image targets."""
 
-from __future__ import annotations
-
 import io
 from functools import cache
 from typing import Any

@@ -3,8 +3,6 @@
 Owns the instrumentation, which must come before anything of the project is imported.
 """
 
-from __future__ import annotations
-
 import logging
 import shlex
 import sys

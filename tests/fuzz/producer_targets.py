@@ -1,7 +1,5 @@
 """Targets of `gan/`: what a producer's own files say. Importing them imports torch."""
 
-from __future__ import annotations
-
 import tempfile
 from functools import cache
 from pathlib import Path

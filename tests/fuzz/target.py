@@ -4,8 +4,6 @@ Owns the property: a decoder returns or raises an error of its own, what it retu
 bytes where the form is canonical, and it never allocates more than a small multiple of its input.
 """
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

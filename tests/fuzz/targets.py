@@ -4,8 +4,6 @@ Owns the families (modules that are imported only when one of their targets runs
 `corpus/NAME.xz` holds what the fuzzer found worth keeping, `regressions/NAME/` what once broke a target.
 """
 
-from __future__ import annotations
-
 import lzma
 from collections.abc import Mapping
 from importlib import import_module

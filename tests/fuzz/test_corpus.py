@@ -1,7 +1,5 @@
 """Every decoder against its seeds, the corpus, what once broke it, and mutations of all of them."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Iterator
 from functools import lru_cache

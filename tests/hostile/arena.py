@@ -5,8 +5,6 @@ are connected to the victim and to nobody else: what one of them sends reaches t
 not at all. The attacker holds a producer's and a submitter's key, and addresses of loopback as it likes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -4,8 +4,6 @@ Owns bytes on the wire and nothing of what an attack means. A `Peer` is polite w
 pongs, has no headers, bodies, statements and addresses, and keeps what it heard.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -3,8 +3,6 @@
 Owns the means, and no change in particular: those are in `defences.py`. A change lasts until its process ends.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import replace

@@ -15,8 +15,6 @@ a node whose defence is taken out, and has to succeed.
 The last line of output is JSON; the exit code is 0 when all attacks were stood (or all of them succeeded).
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

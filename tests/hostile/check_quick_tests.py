@@ -6,8 +6,6 @@ The tests first run together on the unchanged code, and must pass. Then each run
 defence. The last line of stdout is JSON, and the exit code is 0 only if every removal was noticed.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -5,8 +5,6 @@ defence is against can be seen to succeed; `SCALED` takes nothing out, it makes 
 to be waited for, makes the node a mirror, and comes before what is taken out.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from hostile import removals

@@ -4,8 +4,6 @@ Owns the measuring. Answer times come from a process of their own (`probe.py`), 
 counted as the victim's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -6,8 +6,6 @@ Lines are `monotonic seconds, milliseconds`; an answer that did not come in time
 is made whenever the old one is gone. Ends with its parent, or when standard input does.
 """
 
-from __future__ import annotations
-
 import http.client
 import select
 import sys

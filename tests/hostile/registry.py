@@ -3,8 +3,6 @@
 Owns names. An attack is an async function of the arena; it says what it saw, the runner says whether the node stood it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from importlib import import_module

@@ -3,8 +3,6 @@
 Owns these functions, one for each defence, and no names of defences: those are in `defences.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The quickest attacks on one real node, and the table of attacks beside the table of limits."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@
 The names are those of `defences.DEFENCES`. Without a name it is the plain command.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -5,8 +5,6 @@ user: it needs the installed package and the standard library, and nothing of th
 starts has ended when it ends.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

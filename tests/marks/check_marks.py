@@ -7,8 +7,6 @@ registered, and these to the registration. It is asked of another node than the 
 back from every copy, C2PA's own reader found nothing wrong, and no face without marks was claimed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import io

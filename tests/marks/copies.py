@@ -1,7 +1,5 @@
 """What becomes of a marked face on its way through the world: saved anew, made smaller, cut."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Mapping
 from types import MappingProxyType

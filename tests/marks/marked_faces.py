@@ -1,7 +1,5 @@
 """Faces of 512 pixels a side with every mark, as a batch that can be submitted, and others without any."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any

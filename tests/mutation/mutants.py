@@ -4,8 +4,6 @@ A change replaces the code inside the function object. It therefore also reaches
 by name or keep it in a table, and it works for properties and cached functions, which `mutmut run` skips.
 """
 
-from __future__ import annotations
-
 import ast
 import difflib
 import inspect

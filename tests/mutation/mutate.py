@@ -15,8 +15,6 @@ mutmut leaves alone what stands outside functions (the vectors in `tests/vectors
 f-strings. A program that a test starts runs without the mutant.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import importlib.metadata

@@ -9,8 +9,6 @@
    repeat. Otherwise the mutant is "undecided": a test is flaky, or depends on the tests before it.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

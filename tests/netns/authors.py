@@ -5,8 +5,6 @@ was acknowledged is the network's to keep, and is never offered again. The one e
 (`offer_again`): what it alone had is gone, and a submitter's outbox is there for that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

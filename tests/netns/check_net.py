@@ -9,8 +9,6 @@ acknowledged statement in a block of every node, no ban, no traceback. The last 
 that all of it held, 5 that something is missing here. Needs root, iproute2 and iptables; leaves nothing behind.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -3,8 +3,6 @@
 Owns who the people are. Rules are those of the preset `test`: a block about every second.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from dataclasses import dataclass

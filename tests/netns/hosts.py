@@ -3,8 +3,6 @@
 Owns the process, its data directory (on the host's disk) and what it printed (elsewhere, as a disk may be full).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """What is done to whom: a list of perturbations that is a function of a seed."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

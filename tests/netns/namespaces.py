@@ -5,8 +5,6 @@ so that nothing of them is seen outside, and the kernel takes them back when the
 it. Knows nothing of nodes.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Iterator, Sequence

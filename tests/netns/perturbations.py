@@ -5,8 +5,6 @@ CheckFailedError when what it did had no effect (a partition whose sides still a
 such a run would prove nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -5,8 +5,6 @@
 It prints its port to stderr once it listens, and on SIGTERM what it did as JSON to stdout, and ends. It reads nothing of what passes.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """The previous release out of the history, for a node to be upgraded from."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -7,8 +7,6 @@ The monotonic clock goes on as it does when a real clock is set. (A time namespa
 libfaketime 0.9.10 makes `time.sleep` of Python 3.11 fail.)
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Short runs of the check on real hosts; `make check-net` is the long one."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The slow link of the tests delays, keeps to its rate and breaks connections, and changes nothing of what passes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """What is looked at: one tip in time, bans, logs, and every acknowledged statement in a block of every node."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable, Sequence

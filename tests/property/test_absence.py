@@ -1,7 +1,5 @@
 """Whatever is registered in whichever blocks, a hash is either there or proven absent."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Random chains: undo data takes every block back exactly, and the root depends on the contents only."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

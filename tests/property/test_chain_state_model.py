@@ -1,7 +1,5 @@
 """The chain state on random trees with bad blocks inside, in random order, beside a model that looks at all of it."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """The chain state beside a model, step by step: bad blocks with descendants, checkpoints, `max_reorg`, ties, restarts."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What must hold for every input: trees against brute force, deltas against their inverse, bits both ways."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 

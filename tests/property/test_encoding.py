@@ -1,7 +1,5 @@
 """The canonical encoding and everything built on it: what is written is read, garbage is a DecodeError."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgpack

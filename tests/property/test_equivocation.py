@@ -1,7 +1,5 @@
 """Equivocations beside a model that remembers everything: for any order of arrival the same places, once each."""
 
-from __future__ import annotations
-
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

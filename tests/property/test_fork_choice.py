@@ -1,7 +1,5 @@
 """Fork choice against a model that looks at every block anew after every event."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Damaged image files end in one named refusal, or are images."""
 
-from __future__ import annotations
-
 import io
 
 import numpy as np

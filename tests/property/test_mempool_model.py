@@ -1,7 +1,5 @@
 """The pool against a naive model: random arrivals, blocks, reorganisations and promises."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

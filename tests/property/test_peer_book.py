@@ -4,8 +4,6 @@ Whatever happens: the tables stay within their sizes, every address stands in it
 what is merely heard of, the stored form gives the same book again, and the same seed the same choices.
 """
 
-from __future__ import annotations
-
 import random
 
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """The page's second implementation (`support.reference`) and the project's own agree on chains and on rules."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import random

@@ -1,7 +1,5 @@
 """One thing changed in a good block: both implementations name the same broken rule."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The record index and what is counted of images: the project's code and the page's second reading must agree."""
 
-from __future__ import annotations
-
 import random
 
 from facechain.consensus.payloads import Attestation, ProtocolUpgrade, Retract

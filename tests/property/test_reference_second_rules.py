@@ -1,7 +1,5 @@
 """Decisions that could end a chain, drawn at random under version 2: code and page give the same verdicts."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Schedules of versions, drawn at random: the project's code and the page's second reading must agree."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The golden vectors hold for the page's second implementation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

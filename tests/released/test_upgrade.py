@@ -1,7 +1,5 @@
 """A chain that 0.1.0 stored goes on under version 1, and its administrators take it to version 2."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

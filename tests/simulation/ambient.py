@@ -4,8 +4,6 @@
 this table is the node's own code, from `service.Node` down.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 import time

@@ -4,8 +4,6 @@ An attack pongs, serves true headers and bodies of its own chain, has no stateme
 not be borne calls `offend` when it strikes, and the connection has to end.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The table of attacks."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from .attack import Attack

@@ -1,7 +1,5 @@
 """Attacks by headers and blocks: what is invalid, mutated, withheld, from another time, or heavier than it should be."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

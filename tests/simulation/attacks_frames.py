@@ -1,7 +1,5 @@
 """Attacks by frames and statements: what is malformed, unasked for, too much, or not signed."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from facechain.consensus.base.signing import Purpose, signed_message

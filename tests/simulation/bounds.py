@@ -1,7 +1,5 @@
 """What a node may hold: a table of everything that a peer can make grow, with its bound."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from facechain.consensus.chain import context_headers

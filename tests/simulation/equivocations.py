@@ -1,7 +1,5 @@
 """Who said two things in one place, found out a second time: nobody is missed, and nobody is accused of what he did not do."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from facechain.consensus.enums_and_permissions import Kind

@@ -5,8 +5,6 @@ order in which they were planned, and every draw comes from `Scheduler.random`. 
 two runs of one seed have the same one, in any process.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import random

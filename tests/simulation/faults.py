@@ -3,8 +3,6 @@
 Every fault ends by itself; `Faults.end` takes back what still lasts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -7,8 +7,6 @@ vote all the same, and with a *theft*, in which a revoked producer mines a longe
 No two conflicting blocks may ever have a quorum, and each later registration must be final in time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections import Counter, defaultdict

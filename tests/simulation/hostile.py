@@ -5,8 +5,6 @@ and takes a new identity when its old one is banned everywhere. What it cannot d
 TLS, or cut other people's connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -5,8 +5,6 @@
 Targets and order are the node's own. Each producer searches with 2.7 million hashes a second, a core of 2026.
 """
 
-from __future__ import annotations
-
 import argparse
 import heapq
 import itertools

@@ -8,8 +8,6 @@ unless one end gave up before. A connection may also be reset, and then what was
 The handshake itself is not simulated: an identity is what its host says, after the time that it takes.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

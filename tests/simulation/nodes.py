@@ -6,8 +6,6 @@ dialer, chain writer, mempool, machines, connections with their queues. What com
 and messages come in meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

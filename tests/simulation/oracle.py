@@ -5,8 +5,6 @@ block that ever becomes active on any honest node is put through it. The other f
 and compare what they hold with their limits. All raise `Violation`.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Who uses the simulated network: submitters with outboxes, and administrators."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Final

@@ -6,8 +6,6 @@ life. A loop ends with its process; what its tasks would still do is done at onc
 connections that are gone, so that nothing of it is left for the next life.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from asyncio import events as asyncio_events

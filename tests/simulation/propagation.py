@@ -12,8 +12,6 @@ the other through an uplink of 10 Mbit/s.
 Everything follows from the seed. One row of a table is printed for each size, then a line of JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import heapq

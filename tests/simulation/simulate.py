@@ -8,8 +8,6 @@ Everything in a run is a function of its seed. A seed that fails is printed with
 did not hold.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

@@ -5,8 +5,6 @@ Real from here upwards is `wire.Connection` with its queues, pings and deadlines
 what both hosts say, after the time that it takes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from functools import partial

@@ -1,7 +1,5 @@
 """Every invariant is seen to break: a fault is planted in the node, and the simulator tells of it by its seed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace

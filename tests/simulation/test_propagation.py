@@ -1,7 +1,5 @@
 """The propagation study on small networks: every node gets every block, and the figures follow from the seed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

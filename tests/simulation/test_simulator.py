@@ -3,8 +3,6 @@
 What must hold is checked inside each run (`simulation.oracle`, `simulation.world`).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -4,8 +4,6 @@ Whatever it does, every node follows the chain whose seals are authorised, knows
 new blocks on.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 import pytest

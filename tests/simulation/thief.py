@@ -1,7 +1,5 @@
 """Somebody with the stolen key of an administrator, who runs from its revocation to one new key after another."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.base.signing import LedgerKey

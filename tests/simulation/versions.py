@@ -5,8 +5,6 @@ version that it does not know, ends by itself before the first block of it, and 
 its operator installs a release that knows that version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

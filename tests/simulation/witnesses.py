@@ -3,8 +3,6 @@
 A witness gets the node's own JSON views in place of HTTP responses. Its vote file is a real one.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints

@@ -5,8 +5,6 @@ right again, attackers stay; honest miners go on until everything acknowledged i
 within a bounded time all honest nodes stand at the valid tip of most work.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from functools import cache, partial

@@ -8,8 +8,6 @@ Progress goes to stderr; the last line of stdout is one JSON object, and exit co
     .venv/bin/python tests/soak/soak.py --minutes 15
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

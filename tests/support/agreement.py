@@ -1,7 +1,5 @@
 """One chain that the project's code and the page's second implementation both keep, and their verdicts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import cache

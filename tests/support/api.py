@@ -1,7 +1,5 @@
 """A lone node with its HTTP server on a real port, a client, and a small registered collection."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import AsyncIterator

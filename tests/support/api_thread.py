@@ -1,7 +1,5 @@
 """A lone node with its HTTP API in a thread, so that commands, which run loops of their own, can talk to it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Coroutine, Sequence

@@ -3,8 +3,6 @@
 Both ends are the real machines; the clock is the test's. A peer here serves a whole chain and what waits in its mempool.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

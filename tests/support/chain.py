@@ -1,7 +1,5 @@
 """A chain in memory that mines real blocks: keys from seeds, a genesis with trivial work, forks, forged blocks."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Images signed as other makers sign them, and certificates that facechain itself would not sign with."""
 
-from __future__ import annotations
-
 import datetime as dt
 import io
 import json

@@ -1,7 +1,5 @@
 """What a node's hub does with a message, for networks without a hub: hand it to the machine that takes it."""
 
-from __future__ import annotations
-
 from facechain.consensus.block import SealedHeader
 from facechain.node.sync.actions import Action, PeerId
 from facechain.node.sync.statement_relay import Relay

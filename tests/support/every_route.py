@@ -1,7 +1,5 @@
 """Makes requests for every GET route and page of a node, about one round of `producer_rounds`."""
 
-from __future__ import annotations
-
 import base64
 import re
 

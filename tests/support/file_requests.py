@@ -1,7 +1,5 @@
 """Blocks with batches and requests about their files, on real nodes."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 import aiohttp

@@ -4,8 +4,6 @@ Messages are encoded and decoded as on the wire, delivered in an order that a se
 lost with a link that is cut. Time stands still unless a test moves it.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Iterable, Sequence

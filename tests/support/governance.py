@@ -1,7 +1,5 @@
 """A node's real API with three administrators, two of them a quorum, and the commands that they run against it."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from contextlib import contextmanager

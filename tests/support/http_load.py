@@ -1,7 +1,5 @@
 """Many GETs over a few kept connections, as cheaply as Python can: the machine is to be busy with the server."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 import time

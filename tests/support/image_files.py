@@ -1,7 +1,5 @@
 """Image files that Pillow does not write: 16-bit colour, colour keys, and animations with any disposal and blending."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Sequence

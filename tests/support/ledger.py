@@ -1,7 +1,5 @@
 """A chain in memory, run by the real consensus code: what the mempool and the miner stand on in tests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What a light client is shown, made from the states that the tests' chain keeps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from facechain.consensus.audit.light_client import ProvenHeader, TrustedStart

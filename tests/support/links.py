@@ -1,7 +1,5 @@
 """Blocks that administrators vouched for, made from the states that the tests' chain keeps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 

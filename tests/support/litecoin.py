@@ -1,7 +1,5 @@
 """Daemons of `litecoind` on a network of their own (regtest), beside which nodes are measured."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

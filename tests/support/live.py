@@ -1,7 +1,5 @@
 """Whole nodes in this process: real stores, TLS connections, HTTP servers and miners on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """A node without a network: a real chain and mempool in memory, and blocks sealed on demand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field

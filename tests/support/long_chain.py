@@ -1,7 +1,5 @@
 """Long chains at a block per millisecond or less: for benches at 100,000 blocks and for deep reorganisations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from facechain.consensus import state_transition, validation

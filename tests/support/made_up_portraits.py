@@ -1,7 +1,5 @@
 """Registers batches that look like those of `portraits` on the chain, with made-up hashes and no generated image."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

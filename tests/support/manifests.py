@@ -1,7 +1,5 @@
 """C2PA manifest stores, put together byte by byte."""
 
-from __future__ import annotations
-
 import struct
 
 from facechain.media.marks.manifest_parser import FINGERPRINT

@@ -1,7 +1,5 @@
 """Certificates, pictures and a time stamp authority for tests of marks. Nothing leaves this machine."""
 
-from __future__ import annotations
-
 import datetime as dt
 import io
 import subprocess

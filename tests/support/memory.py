@@ -1,7 +1,5 @@
 """What memory a process has now, looked at again and again while something runs."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Image files with metadata in the places where programs put it."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import struct

@@ -1,7 +1,5 @@
 """What a miner is driven with in tests: a clock that is moved by hand, a chain in memory, two searches."""
 
-from __future__ import annotations
-
 import asyncio
 
 from facechain.consensus.block import Block

@@ -1,7 +1,5 @@
 """Nodes as real processes, each with its own folder, on ports that the system chooses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

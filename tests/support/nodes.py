@@ -1,7 +1,5 @@
 """A bucket of tree nodes in a dict, with its reads and writes counted."""
 
-from __future__ import annotations
-
 
 class DictNodes:
     def __init__(self) -> None:

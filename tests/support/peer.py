@@ -1,7 +1,5 @@
 """A peer of a live node whose every message a test writes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Address books and peers for the tests of the peer machines."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Small pictures that are no faces, and true batches of them."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from collections.abc import Sequence

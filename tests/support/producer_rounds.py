@@ -4,8 +4,6 @@ A round is one block with a generation stage, a clustering stage, a batch, and a
 before. The blocks are valid, but nothing verifies their signatures while they are written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -3,8 +3,6 @@
 Written from the page alone, and sharing no code with the project. A refused block changes nothing.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 from collections import Counter

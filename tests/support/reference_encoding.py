@@ -3,8 +3,6 @@
 Written from the page alone, and sharing no code with the project; `reference` has the rules.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Mapping, Sequence
 from itertools import pairwise

@@ -3,8 +3,6 @@
 Written from the page alone, and sharing no code with the project; `reference` has the rules of a chain.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Written from the page alone, and sharing no code with the project; `reference` has the rules that change it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

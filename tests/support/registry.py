@@ -1,7 +1,5 @@
 """A small chain with registered images: real PNG files, real stages, real blocks, in the node's own chain state."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A chain on which an image, its batch and its stages are withdrawn and reinstated, with the node's proofs of it."""
 
-from __future__ import annotations
-
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import Judgement, TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import Evidence

@@ -1,7 +1,5 @@
 """Stores of schema 1: one that the facechain of that time wrote, and a way to put a present one back."""
 
-from __future__ import annotations
-
 import lzma
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A real node that mines alone, on a port that outlasts its restarts, and the arguments of a marking client for it."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """SHA-256 in plain Python (FIPS 180-4) that counts its compressions and can start from a midstate."""
 
-from __future__ import annotations
-
 import math
 import struct
 

@@ -1,7 +1,5 @@
 """One payload of every kind, as tests and golden vectors use them."""
 
-from __future__ import annotations
-
 from facechain.consensus.base.signing import LedgerKey, Purpose
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction, StageType
 from facechain.consensus.payloads import (

@@ -1,7 +1,5 @@
 """A node's store on disk with a bit of everything in it: batches, stages, a side branch, a checkpoint, promises."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A miner with more work than everybody else and no role: its chain, its forged state, and a peer that shows it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from facechain.consensus.base.signing import LedgerKey

@@ -1,7 +1,5 @@
 """Trees of headers without work, for fork choice alone."""
 
-from __future__ import annotations
-
 from facechain.consensus.block import Header, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
 from support.chain import easy_params, seed

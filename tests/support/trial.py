@@ -1,7 +1,5 @@
 """A network of real processes in which whole commands are timed, until every node has what they said."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

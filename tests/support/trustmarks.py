@@ -3,8 +3,6 @@
 Each of the 100 bits is in one field of a grid of ten by ten: whether its outer stripes are lighter than the inner ones.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

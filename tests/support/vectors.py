@@ -1,7 +1,5 @@
 """Published and golden test vectors: JSON files in tests/vectors, each naming its source."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Nodes, messages and relays for the tests of the wire."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

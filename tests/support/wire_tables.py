@@ -1,7 +1,5 @@
 """The tables of docs/wire.md, as the code has them."""
 
-from __future__ import annotations
-
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.fields import (
     Blobs,

@@ -1,7 +1,5 @@
 """True proofs of absence, and every way in which one part of such a file is another."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -7,8 +7,6 @@ that fails as well. The last line of output is JSON; the exit code is 0 when eve
 forgery was verified, no lie was believed, and both verifiers agreed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib.util
 import json

@@ -4,8 +4,6 @@ A field inside packed bytes is a field too: of a header, a role entry, a link. E
 change.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Proof files of chains that strangers made up: every byte of them is in order but for whom the chain belongs to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 

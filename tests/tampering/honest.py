@@ -1,7 +1,5 @@
 """True proof files, of which the tamperings start: with and without links, and of a withdrawn image."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from facechain.consensus.audit.evidence_verification import Subject

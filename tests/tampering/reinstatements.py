@@ -3,8 +3,6 @@
 Each lie is put together from true parts of the same chain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Every link between the project's pages leads to a file, and to a heading where it names one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

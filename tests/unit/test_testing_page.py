@@ -1,7 +1,5 @@
 """What the pages about tests name is there, and what is there they name."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

@@ -5,8 +5,6 @@ Run after a change of the protocol, in the same commit as the page and the draft
     cd tests && PYTHONPATH=../.layout ../.venv/bin/python -m vectors.make_vectors
 """
 
-from __future__ import annotations
-
 import json
 import math
 import struct

@@ -1,7 +1,5 @@
 """Defines the options that all checks of an audit share, and how the caller follows the audit while it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ The images are checked as they are read, a few at a time, and only counts and th
 a node, each image's own proof is verified too, because the node's list of withdrawals is only its word.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator

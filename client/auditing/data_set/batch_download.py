@@ -3,8 +3,6 @@
 This module decides what to request. The checks are in `consensus.audit.batch_evidence`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

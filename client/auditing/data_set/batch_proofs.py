@@ -1,7 +1,5 @@
 """Reads and verifies the proof files of batches, and chooses the one for a batch folder."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Nothing in the folder is believed. It only suggests a batch, whose records then come from the chain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Merges the withdrawals and erasures from several proofs, so that a lagging node cannot undo them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace

@@ -4,8 +4,6 @@ Only then can an audit speak about the data set as a whole. The decision compare
 writer, and rests on no knowledge of what other programs read.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace

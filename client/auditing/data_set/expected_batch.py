@@ -4,8 +4,6 @@ Verification alone does not show this. Any key of a network can register a chang
 and that copy then verifies as a separate batch.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

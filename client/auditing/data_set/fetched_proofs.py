@@ -3,8 +3,6 @@
 Nothing here is trusted. The results only say which files are worth verifying.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path

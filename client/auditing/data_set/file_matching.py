@@ -3,8 +3,6 @@
 An image is known by its pixels. Its name and place only say whether it was moved. Nothing here asks a node.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Decodes the images of a data set and asks a node about them as a stream, so that only a few are in memory at once."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Compares a data set's tables with the labels that follow from the chain, and with the registered digest."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from collections import Counter, defaultdict

@@ -6,8 +6,6 @@ file that packs many images, such as an archive or a table. It is hashed, and th
 checked like ordinary image files.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import deque

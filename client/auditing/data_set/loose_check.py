@@ -4,8 +4,6 @@ Each image is judged by its pixels, as a single one is. Its labels must fit one 
 of those registrations are then named, each with how many of its images are there.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Iterator, Sequence

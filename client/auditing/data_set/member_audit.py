@@ -3,8 +3,6 @@
 `consensus.audit.batch_image_status` has the rule by which an image of a batch is withdrawn.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Decides whether a copy of a published folder may pass although it was not compared with its file list."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.consensus.enums_and_permissions import Kind

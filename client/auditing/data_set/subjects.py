@@ -8,8 +8,6 @@
 `SubjectResolver.subject` takes the first two steps, which need no node. `SubjectResolver.identify` asks the node for the rest.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Fetches and verifies proofs that an image is not registered."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError, UsageError

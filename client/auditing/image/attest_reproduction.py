@@ -4,8 +4,6 @@ The caller generates the image again, with `gan.faces.regenerate_image`. This mo
 registration is valid.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import CheckFailedError, NotFoundError, UsageError

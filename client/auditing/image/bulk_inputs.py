@@ -3,8 +3,6 @@
 Items keep the order of the inputs, and each is read only when the caller asks for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial

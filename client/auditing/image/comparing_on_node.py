@@ -5,8 +5,6 @@ uploaded, but only if a candidate cannot be compared locally. The node's compari
 such as signatures and registrations, is still checked by the client.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from facechain.client.base.errors import ClientError

@@ -4,8 +4,6 @@ The node signed the result. The checks cover that signature, the signer, and the
 about.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Converts the parts that the results of `audit`, `verify` and `detect` share to the JSON that the commands print."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """Turns an image that a program passes to `audit` or `detect` into the bytes of a file."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Iterable, Iterator

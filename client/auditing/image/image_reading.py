@@ -1,7 +1,5 @@
 """Reads and hashes the images to be audited, and raises `UsageError` for files that are not valid images."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING

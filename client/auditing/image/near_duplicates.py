@@ -4,8 +4,6 @@ The node only suggests candidates. Each file that it sends is checked against th
 compared locally. A public portrait without a file is regenerated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Fetches the seed of a registered batch from a node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.consensus.payloads import ImageBatch

@@ -10,8 +10,6 @@ Four rules keep the answer sound:
 - Samples are drawn here, from the system's randomness, so neither an author nor a node can predict them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

@@ -5,8 +5,6 @@ earlier audits saved. This module decides which evidence and headers to request.
 `consensus.audit.judgement`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace

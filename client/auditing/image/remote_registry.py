@@ -3,8 +3,6 @@
 The node supplies proofs, and registered images that may be the image's original. Both are verified locally.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ An audit verifies the node's evidence, and generates the image again. If the nod
 to fetch them, and otherwise a pass becomes *cannot tell*.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing

@@ -6,8 +6,6 @@ False evidence or a withdrawal ends the search, because it counts as an answer. 
 contacted before it is needed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack

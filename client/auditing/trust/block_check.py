@@ -6,8 +6,6 @@ is on the best chain, or that it is final. The node lists each statement's hash,
 what the node says about a statement, such as its author.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final

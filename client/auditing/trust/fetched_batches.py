@@ -3,8 +3,6 @@
 Source: ``docs/formats.md``, section "Fetched batches".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Every header is validated by `consensus.audit.light_client`, whether it comes from the file or from a node.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self

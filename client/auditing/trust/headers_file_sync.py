@@ -1,7 +1,5 @@
 """Brings a user's file of block headers up to a node's chain, for `facechain headers sync`."""
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import TYPE_CHECKING

@@ -11,8 +11,6 @@ The user's token is sent only to the user's own node. The module `batch_nodes` h
 link's mirrors.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace

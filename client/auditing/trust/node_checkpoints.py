@@ -4,8 +4,6 @@ A node sends all of that in one answer. If the answer has no proof of descent, b
 `consensus.audit.chain_choice` decides what follows from it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ Anybody can create a network and make sound proofs on it. The advice therefore n
 a command to paste.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError

@@ -1,7 +1,5 @@
 """Fetches and verifies proofs that a public key had a role, such as administrator, at a given block height."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING

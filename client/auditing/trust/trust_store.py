@@ -4,8 +4,6 @@ Every online check updates it from a node, which is not trusted. `consensus.audi
 which the checkpoint advances, and `consensus.audit.light_client` verifies the headers.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The errors for a node whose chain the auditor cannot confirm. Another node may then be asked."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError, ExitCode

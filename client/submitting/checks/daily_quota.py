@@ -1,7 +1,5 @@
 """Checks, before anything is signed, whether the author's daily quota will delay a batch."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Sequence

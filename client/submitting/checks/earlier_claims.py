@@ -3,8 +3,6 @@
 The versions are compared by file hashes, so it does not matter whether an image is loose or in a shard.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from fnmatch import fnmatchcase

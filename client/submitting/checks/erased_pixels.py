@@ -7,8 +7,6 @@ The node applies that rule. This module only predicts it for the author, and so 
 A node reports an erasure only once it is in a block. Until then, the outbox knows those that were sent from here.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple

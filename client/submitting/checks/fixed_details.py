@@ -3,8 +3,6 @@
 It also finds the name of the author to show with a title.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

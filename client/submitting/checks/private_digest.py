@@ -3,8 +3,6 @@
 Some registered evaluations contain that digest. No new statement has it, but the old one stays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final

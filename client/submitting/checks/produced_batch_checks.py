@@ -4,8 +4,6 @@ Both need a node, so `facechain produce` cannot check them while it makes the ba
 mistakes, and therefore take the node's word.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Keeps the names of local files and folders off the chain."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

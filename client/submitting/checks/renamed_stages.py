@@ -4,8 +4,6 @@ A stage with a new name is a new statement, which a withdrawal of the earlier on
 by the hash of the data or of the weights. This guards against the author's mistake, so the node's answer is trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Readers could never fetch such a batch whole. Files that the node already has do not count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path

@@ -6,8 +6,6 @@ data would get past the withdrawal, so it is refused too. The check guards again
 does not verify the node's answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Defines `Candidate`, which has everything that the gate's checks may look at."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

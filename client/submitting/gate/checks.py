@@ -4,8 +4,6 @@ The answer does not depend on a terminal, and `--yes` does not change it. To add
 and its check to `CHECKS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """The gate's check that a new version is no more public than the one that it replaces, whichever images it has."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread

@@ -1,7 +1,5 @@
 """Passes the gate before `submit --upload-only` publishes files that were kept off the node."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING

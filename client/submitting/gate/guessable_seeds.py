@@ -3,8 +3,6 @@
 The chain shows a hash of the seed, against which anyone can test guesses.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final

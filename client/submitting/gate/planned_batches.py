@@ -1,7 +1,5 @@
 """Makes the gate's checks that need no images, so that a producer is refused before it generates any."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace

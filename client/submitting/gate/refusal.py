@@ -1,7 +1,5 @@
 """Defines the gate's refusal, and words its ways forward for a command, a Python program or an HTTP client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self

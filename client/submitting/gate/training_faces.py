@@ -1,7 +1,5 @@
 """The gate's checks that a batch reveals nothing about the real people on whom its generator was trained."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ directory, and with the node's registrations by the signing key and its predeces
 mistakes, so the node's answers are not verified.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ reads only the newest entry. The confirmed batches of marking clients are kept h
 HEIGHT is the height of the batch's block, and BYTES is the entry's size on disk.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Makes submissions of the same batch take turns, so that the later ones get the first one's registration."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager

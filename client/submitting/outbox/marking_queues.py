@@ -3,8 +3,6 @@
 `client.marking.queue` describes and writes these databases. The gate only needs to know how public their images will be.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress

@@ -3,8 +3,6 @@
 A node is asked by the seed's commitment, so it never learns a seed that stays private.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 

@@ -7,8 +7,6 @@ A restore or a reorganisation can take such a *decision* off the chain. `adminis
     outbox/decisions/v1/NETWORK/OLD-NEW.signed  exists if the batch or stage OLD was lost, and signed again as NEW
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

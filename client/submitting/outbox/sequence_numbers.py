@@ -4,8 +4,6 @@ This could happen by accident in two ways. Two programs may ask for a number at 
 statement may be sent after another one has taken its number.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Hashable
 from contextlib import ExitStack, asynccontextmanager

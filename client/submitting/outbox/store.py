@@ -24,8 +24,6 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 This module also words the warnings about what erasing or withdrawing images does to attachments.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress

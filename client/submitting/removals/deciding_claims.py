@@ -3,8 +3,6 @@
 The rule is that of audits (`combine_registrations.oldest_undisputed`). The node's answers are not verified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

@@ -9,8 +9,6 @@ already in a block is remembered too, because a reorganisation can undo both, an
                                  by the Merkle root of its records
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 The target is a batch of images, one image, or a stage (a recorded step in making images, such as training).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A withdrawn or erased image is removed from all these batches. The checks only g
 mistakes, so the node's answers are not verified.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Sequence

@@ -3,8 +3,6 @@
 The node cannot name these batches, because it does not have them, but `submit --resume` will sign them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds the registrations of the image that a user wants to withdraw (`retract`) or delete from nodes (`erase`)."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

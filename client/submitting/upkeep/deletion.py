@@ -4,8 +4,6 @@
 the node is asked again just before a folder is deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

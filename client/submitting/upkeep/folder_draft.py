@@ -1,7 +1,5 @@
 """Finds the outbox draft of a damaged batch folder. The draft still has the batch's seed and hashes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Final

@@ -10,8 +10,6 @@ outbox, and is not sent again. The same applies to withdrawals and erasures that
 directory, if the node's stale blocks show them.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections import defaultdict, deque

@@ -6,8 +6,6 @@ its key uses that number again, or the number of a stage on which the batch depe
 A batch is held back only for the sake of statements that resuming would send, so that resuming ends the refusal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain

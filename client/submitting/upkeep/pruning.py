@@ -8,8 +8,6 @@ Batches that are unfinished or have left the chain stay in the outbox. So do era
 models.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

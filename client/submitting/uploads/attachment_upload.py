@@ -4,8 +4,6 @@ The node says which files it lacks, and how much of each it has. Only the missin
 an upload is repeated, or a new version is published.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress

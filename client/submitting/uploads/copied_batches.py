@@ -7,8 +7,6 @@ The node's answers are not verified, and need not be. The node is sent only file
 knows, and it accepts only files that an author has signed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

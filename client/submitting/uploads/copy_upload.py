@@ -4,8 +4,6 @@ The hash of every file is already fixed by the chain, so the upload needs the no
 is signed, nothing is written to the outbox or the copy, and the batch keeps its link.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress

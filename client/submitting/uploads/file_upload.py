@@ -7,8 +7,6 @@ Only files that the node lacks are sent, so an upload can be repeated. A file th
 changed, does not stop the others; a failure of the node does. Either is reported in the result and not raised.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress

@@ -1,7 +1,5 @@
 """Uploads the labels that a batch was produced to publish. A failure is reported in the receipt, and not raised."""
 
-from __future__ import annotations
-
 import io
 from contextlib import suppress
 from dataclasses import replace

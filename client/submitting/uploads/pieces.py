@@ -3,8 +3,6 @@
 Small files share a request. A larger file is sent in pieces, and the node reports how much of it has arrived.
 """
 
-from __future__ import annotations
-
 import io
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence

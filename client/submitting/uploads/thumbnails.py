@@ -1,7 +1,5 @@
 """Uploads the thumbnails of an unpublished batch, which the node uses to recognise edited copies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path

@@ -4,8 +4,6 @@ Receipts have this result as the JSON object `objects`, whose keys and texts are
 that object. All other code asks an `UploadResult`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ the upper bound of the PRV (privacy random variable) accountant. The RDP (Rényi
 tighter, serves as a cross-check. Adding noise only once, to a sum over all data, has an exact formula.
 """
 
-from __future__ import annotations
-
 import math
 import warnings
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ This module avoids importing the differential privacy library Opacus, because a 
 adjusted configuration.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from facechain.gan.errors import ConfigError

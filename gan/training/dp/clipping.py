@@ -10,8 +10,6 @@ mode is slower than its default mode (hooks), and both are slower than this modu
 the module `step`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -13,8 +13,6 @@ privacy loss distribution is composed here. It is discretised as in Doroshenko e
 every approximation raises ε.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Decide who counts as a person in a differentially private run, and say what its guarantee means for one."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ Training then sees only the noisy sums. So a longer run costs no more privacy, a
 checkpoints.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import torch

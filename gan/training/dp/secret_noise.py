@@ -9,8 +9,6 @@ A step that is repeated after a crash draws the same numbers, so it costs no fur
 deleted when the run ends.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets

@@ -9,8 +9,6 @@ choice about a real image is derived from the run's secret key and its record, a
 numbers never depend on the sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ Faces are searched at the photograph's full size, where small ones can be found.
 reduced, and the faces are hidden at the final size, where fewer are too large to be painted.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from posixpath import splitext
 from typing import TYPE_CHECKING, Final

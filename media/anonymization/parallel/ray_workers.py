@@ -1,7 +1,5 @@
 """Anonymises photographs in the tasks of a Ray cluster, which `system.workers.ray_cluster.connected` has joined."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ S3 cannot append to a file. So images and listings are first written to a tempor
 does, and uploaded every few seconds. The listings go first, so that no image in S3 is ever missing from them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ One thread for each worker reads a photograph, waits until its memory is free, a
 Only a few photographs are in memory at a time, however many there are.
 """
 
-from __future__ import annotations
-
 import pickle
 import sys
 from collections import deque

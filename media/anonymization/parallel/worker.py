@@ -3,8 +3,6 @@
 Requests and answers are pickles, which pass only between a process and its own workers.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import traceback

@@ -4,8 +4,6 @@ An *area* is a face that the detector found, a doubtful detection (a suggestion)
 No function here reads or changes pixels.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

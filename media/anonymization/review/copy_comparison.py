@@ -4,8 +4,6 @@ No original is needed. Two images are the same photograph if they agree outside 
 If they differ inside, the other image lacks those covers. A cropped copy is not recognised.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final

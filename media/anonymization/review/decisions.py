@@ -4,8 +4,6 @@ The review page saves its decisions in this format, and a program can supply its
 describes it. The file tells where real faces are, so it must not be published.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ A result that is made again gets the covers of its predecessor, but no decision 
 may remove covers, and they are then named.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Describes how an output folder compares with its record, which every run does at its end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

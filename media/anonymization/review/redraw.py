@@ -7,8 +7,6 @@ same face again from its seed, so no real pixel of it comes back and no seam app
 A lossy result would lose quality with every correction, so `before_encoding` first rebuilds it from the original.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final

@@ -4,8 +4,6 @@ It has the hash of the original, the doubtful detections and the seeds of the ne
 published.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from typing import Any
 

@@ -5,8 +5,6 @@ are a cache: if one is lost, the photograph is searched again when it is next co
 change an existing result, and a result that is made again gets only those that hide something.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import unicodedata

@@ -3,8 +3,6 @@
 A new result gets the covers of its twins, but a later decision changes only the result that it names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import permutations

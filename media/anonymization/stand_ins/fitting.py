@@ -5,8 +5,6 @@ out along its outline. It fades into painted skin, and keeps a sharp jaw against
 pose, skin tone and lighting that were measured on the erased face (its *steering values*).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import cv2

@@ -5,8 +5,6 @@ Positions and distances are in pixels of the *aligned crop*, the standard 64x64 
 crop* is that view with a margin around it.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -3,8 +3,6 @@
 The texts must never change, because an audit writes them again to check them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

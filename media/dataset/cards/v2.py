@@ -3,8 +3,6 @@
 The texts must never change, because an audit writes them again to check them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

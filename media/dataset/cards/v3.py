@@ -3,8 +3,6 @@
 The texts must never change, and do not depend on the Python version.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ The face detector gives a dog's head about the same confidence as a person who i
 side. Fur and scales, however, are rarely both smooth and skin-coloured. A detection that fails is covered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from statistics import fmean
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes one raw detection of a face detector, and compares it with other detections."""
 
-from __future__ import annotations
-
 import cmath
 import math
 from collections import defaultdict

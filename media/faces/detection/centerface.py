@@ -1,7 +1,5 @@
 """Runs CenterFace (Xu et al. 2019, MIT licence), the face detector of the program `deface`, from its ONNX file."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ A schematic face of a few light and dark spots is compared with the crop at seve
 fits if the match at the standard position is good, and no other match is clearly better.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines a detected face, the result of a search, and the interface of a face detector."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol

@@ -5,8 +5,6 @@ left and right edges are neighbours, and whatever is far above or below the hori
 are searched as a panorama viewer shows them. Directions are unit vectors: x right, y down and z forward.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import asdict, dataclass, replace
 from typing import Final

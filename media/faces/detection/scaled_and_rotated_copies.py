@@ -1,7 +1,5 @@
 """Makes the scaled, rotated and tiled copies of an image ("views") in which a detector looks for upright faces."""
 
-from __future__ import annotations
-
 import cmath
 import math
 from collections.abc import Iterator

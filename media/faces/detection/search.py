@@ -7,8 +7,6 @@ To be replaced, a face needs an *aligned crop*: a square cut-out with the eyes, 
 positions. A possible face that has none is still reported, so that it can be covered.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A face that is blurred, dark or cut off is still found when it is shown at anoth
 cloth or a patch of blurred foliage mostly resembles a face only in the one copy of the image in which it was detected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

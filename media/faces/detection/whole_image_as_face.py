@@ -1,7 +1,5 @@
 """Treats an image as one aligned face crop, without a face detector."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Downloads the face detector YuNet (Wu et al. 2023, MIT licence), verifies its hash, and runs it."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

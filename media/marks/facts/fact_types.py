@@ -3,8 +3,6 @@
 Names of signers, software and cameras are copied from the file, so they are untrusted input.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any, Final

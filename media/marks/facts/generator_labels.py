@@ -7,8 +7,6 @@ of ComfyUI; `image_files_disk.py` of InvokeAI; `meta_parser.py` of Fooocus; Nove
 `novelai-image-metadata`; GB 45438-2025, annex E. The fields of the other tools are taken from their files.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass

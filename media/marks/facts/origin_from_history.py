@@ -14,8 +14,6 @@ Sources: C2PA technical specification 2.2, sections "Actions" and "Ingredient"; 
 vocabulary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ Generators put prompts into captions, comments and fields of their own, and new 
 field is kept only if its name is on a list, or if its value cannot be a prompt.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ The text runs column by column through the alpha values, or through the RGB valu
 bytes and its length in bits. Source: `nai_meta.py` of NovelAI's `novelai-image-metadata`.
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import Final
 

@@ -5,8 +5,6 @@ If the optional C2PA library is not installed, C2PA manifests are still parsed, 
 verified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from importlib.util import find_spec
 from typing import Final

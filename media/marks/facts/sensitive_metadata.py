@@ -6,8 +6,6 @@ images. An author's name, a credit, a licence and a signer's certificate are mea
 Sources: EXIF 2.32, section 4.6; IPTC Photo Metadata Standard 2023.2; IPTC's Information Interchange Model 4.2.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

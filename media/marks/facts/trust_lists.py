@@ -1,7 +1,5 @@
 """Loads the certificate authorities that are trusted when C2PA manifests are verified."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 It reads the manifest's content and certificates, and does not need the C2PA library.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cryptography import x509

@@ -10,8 +10,6 @@ distinguishes those cases.
 Source: C2PA technical specification 2.2, section "Validation".
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reads a signing certificate and its key from their files, and reads them again after they were renewed."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from pathlib import Path

@@ -13,8 +13,6 @@ Source: C2PA technical specification 2.2, sections "Soft Binding", "Going Back a
 "Time-stamps"; RFC 9052, section 4.4.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from typing import Any, Final

@@ -3,8 +3,6 @@
 The program reads the bytes to sign from standard input, and writes the binary signature to standard output.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from typing import Final

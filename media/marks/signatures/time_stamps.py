@@ -3,8 +3,6 @@
 The C2PA library verifies each token when the finished manifest is read back.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import http.client

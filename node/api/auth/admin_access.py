@@ -5,8 +5,6 @@ its network. They accept requests only from the node's own machine and from addr
 like Bitcoin Core's `rpcallowip`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address

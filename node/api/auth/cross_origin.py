@@ -5,8 +5,6 @@ another site's page makes. A page cannot forge the headers in which the browser 
 send neither of those headers, and a browser never adds a Bearer token by itself, so neither is affected.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from aiohttp import web

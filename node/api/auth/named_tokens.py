@@ -4,8 +4,6 @@ The data directory's `tokens/` folder has one file per token, which stores only 
 effect at the next request. A token can also carry an encrypted signing key (see `token_signing_keys`).
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import re

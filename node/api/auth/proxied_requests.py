@@ -3,8 +3,6 @@
 A proxy that adds no header and rewrites the host cannot be recognised, so proxies must still block those routes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import urlsplit
 

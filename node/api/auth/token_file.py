@@ -3,8 +3,6 @@
 A token is 32 random bytes in hex. Tokens are compared in constant time.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hmac

@@ -4,8 +4,6 @@ Only a request that carries the token can decrypt the key. Neither the data dire
 enough to sign with it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Self
 

@@ -4,8 +4,6 @@ Handing a read to a thread and back costs more than the lookup itself, so a whol
 After many consecutive fast reads, batches run directly on the event loop until one is slow.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ a cache and may be deleted. Nothing notifies it of new images, so callers run `c
 All calls do file I/O and belong in an executor.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import threading

@@ -4,8 +4,6 @@ A whole response is computed from one `ChainSnapshot` in one executor call, so n
 across an `await`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

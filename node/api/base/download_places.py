@@ -8,8 +8,6 @@ If no download can be dropped and all have run for a long time, other visitors t
 Use this module only on the event loop.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

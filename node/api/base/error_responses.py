@@ -3,8 +3,6 @@
 If a request breaks a consensus rule, the response has that rule's own error code, such as `bad-sequence`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from http import HTTPStatus
 from types import MappingProxyType

@@ -4,8 +4,6 @@ Each subscriber has a bounded queue and is disconnected if it falls behind. This
 publish events on the event loop's thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager

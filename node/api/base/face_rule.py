@@ -5,8 +5,6 @@ gets the first that is neither withdrawn nor erased. Removing an image therefore
 The order begins with independent draws, which spread those texts evenly, and cost the same in a batch of any size.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable
 from typing import Final

@@ -4,8 +4,6 @@ aiohttp limits only the size of each header and their number. Since one header m
 would let every connection fill megabytes of memory before any handler could look at the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, cast

@@ -14,8 +14,6 @@ Anywhere else, it leaves out the text of:
 Calls read the store, so make them in an executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import Lock

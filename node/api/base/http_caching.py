@@ -3,8 +3,6 @@
 A response that sets no Cache-Control header gets `no-store` from `context.SECURITY_HEADERS`.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

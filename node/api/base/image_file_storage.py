@@ -4,8 +4,6 @@ The API calls these files "objects". They are not part of the chain, so a missin
 whether the image is registered. Calls do file and network I/O and belong in an executor.
 """
 
-from __future__ import annotations
-
 import logging
 import shutil
 import threading

@@ -4,8 +4,6 @@
 of this node. `consensus.audit.not_found_reliability` decides what can be concluded from it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The building blocks of the JSON schemas in the OpenAPI document."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 type Schema = dict[str, Any]

@@ -3,8 +3,6 @@
 Each lane has its own threads and its own limit on requests. The middleware chooses the lane of a request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar

@@ -3,8 +3,6 @@
 All of them are local policy, not consensus. The limits of the peer protocol are in `node/wire/limits.py`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.media.pixels.perceptual_hashing import (

@@ -3,8 +3,6 @@
 `cli.operate.upload_registration` implements the interface.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 

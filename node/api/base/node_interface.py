@@ -4,8 +4,6 @@ The API reads the chain state and the mempool directly. `NodePort` adds what onl
 sync progress, mining status, events and the submission of statements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Parses and validates the parameters and bodies of HTTP requests. Invalid input raises `ApiProblem`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Defines the types with which `routes` describes each route, for both the server and the OpenAPI document."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Lets concurrent requests share one run of slow work, which goes on if they stop waiting."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from typing import Any

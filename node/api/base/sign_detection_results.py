@@ -1,7 +1,5 @@
 """Signs the results of a node's checks for AI-generated images, with the node's key or the operator's certificate."""
 
-from __future__ import annotations
-
 import datetime as dt
 import logging
 import threading

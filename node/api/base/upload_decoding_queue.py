@@ -5,8 +5,6 @@ others wait in order of arrival as compressed bytes. The decoding threads are se
 the store, so other requests are not delayed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 All routes for labels and attachments use this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

@@ -3,8 +3,6 @@
 Each file is sent as an `application/octet-stream` download, so that no browser runs or displays it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

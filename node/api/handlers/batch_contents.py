@@ -5,8 +5,6 @@ available. The download fails if an image later turns out to be missing. It also
 is withdrawn, erased or hidden before it ends. Nothing is written to disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

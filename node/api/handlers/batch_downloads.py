@@ -3,8 +3,6 @@
 Each is made while it is sent, and only as fast as the client reads. Only a few run at a time, in their own lane.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -3,8 +3,6 @@
 Clients can browse image batches and "stages", the signed steps in making images, such as training a model.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from aiohttp import web

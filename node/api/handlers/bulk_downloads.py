@@ -1,7 +1,5 @@
 """Serves many image files in one response, because a request costs more than reading a small file."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from typing import Final

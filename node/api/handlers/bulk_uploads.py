@@ -4,8 +4,6 @@ Files are identified only by their hash, so a client resumes an interrupted uplo
 missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

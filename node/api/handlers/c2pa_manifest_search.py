@@ -7,8 +7,6 @@ URL for a client.
 Source: C2PA Soft Binding API, version 2.4.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

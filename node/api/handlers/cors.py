@@ -1,7 +1,5 @@
 """Sets the CORS and Cache-Control headers that decide whether other origins and proxies may use a response."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from aiohttp import web

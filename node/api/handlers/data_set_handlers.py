@@ -1,7 +1,5 @@
 """Handles the routes that list a node's data sets and complete the short id of a batch."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Checks an uploaded image against the node's own chain, for `POST /v1/detect` and the explorer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial

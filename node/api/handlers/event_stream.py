@@ -4,8 +4,6 @@ A stream starts with the current tip, so a client that reconnects can read whate
 The format is https://html.spec.whatwg.org/multipage/server-sent-events.html.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

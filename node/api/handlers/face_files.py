@@ -1,7 +1,5 @@
 """Makes and caches the files that `GET /v1/batches/{id}/faces/{text}` answers with."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import ThreadPoolExecutor

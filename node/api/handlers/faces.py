@@ -1,7 +1,5 @@
 """Handles `GET /v1/batches/{id}/faces/{text}`, the address at which a text always gives the same image of a batch."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from difflib import get_close_matches

@@ -3,8 +3,6 @@
 The zip contains the author's folder tree. Its top folder also has the files that `fetch` adds.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace

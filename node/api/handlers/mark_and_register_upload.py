@@ -7,8 +7,6 @@ This module checks access, parses the options and builds the response. The serve
 marking and registering.
 """
 
-from __future__ import annotations
-
 import json
 import textwrap
 from typing import Final

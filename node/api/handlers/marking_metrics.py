@@ -1,7 +1,5 @@
 """Exports the Prometheus metrics of `POST /v1/marked-images`: images, failures, backlog and certificate."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Builds single Prometheus metrics whose names begin with `facechain_`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

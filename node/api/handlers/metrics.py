@@ -3,8 +3,6 @@
 Each server has its own registry, so that several nodes in one process do not share counters.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Candidates are selected by perceptual hash, and then confirmed by comparing pixels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

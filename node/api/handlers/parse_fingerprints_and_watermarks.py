@@ -4,8 +4,6 @@ A value is an ISCC (International Standard Content Code) fingerprint or a TrustM
 value is rejected with 400. A well-formed value that matches nothing is not an error.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -3,8 +3,6 @@
 Changes require the admin token and are saved before the response is sent.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from aiohttp import web

@@ -3,8 +3,6 @@
 The values are read on the event loop each time Prometheus asks for them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric

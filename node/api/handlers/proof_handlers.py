@@ -1,7 +1,5 @@
 """Handles the routes that return binary proofs, which light clients and auditors verify themselves."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

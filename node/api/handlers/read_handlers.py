@@ -3,8 +3,6 @@
 Each handler parses its parameters and returns a view from `views`, computed on a snapshot of the chain.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

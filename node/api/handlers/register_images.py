@@ -4,8 +4,6 @@ The node signs with the key attached to the client's token. This module only che
 concurrency. A separate service, the `Registrar`, builds and submits the batch.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from aiohttp import web

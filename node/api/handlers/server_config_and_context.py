@@ -1,7 +1,5 @@
 """Defines the settings of an API server and the context object that all its handlers share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping

@@ -5,8 +5,6 @@ HTTP libraries finish sending before they read, so they would report only a brok
 its response, and then discards the rest of the body, within limits (RFC 9112, section 9.6).
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ it, the author may upload a small copy instead, called a "reference". The node u
 that an image being checked is an edited version of the registered one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

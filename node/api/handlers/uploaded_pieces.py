@@ -1,7 +1,5 @@
 """Receives attachments, images and statements that clients upload in pieces over slow connections."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from aiohttp import web

@@ -1,7 +1,5 @@
 """Handles the routes that submit statements and upload single image files. Both require an API token."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Builds the JSON for accounts, roles and role proposals."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from facechain.consensus.enums_and_permissions import Role

@@ -4,8 +4,6 @@ It lists image batches, the images in a batch, and "stages": the signed steps in
 training a model.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds the parts of a batch that was split over several statements, and the id and title that they share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from facechain.consensus.audit.batch_groups import choose_parts

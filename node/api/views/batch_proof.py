@@ -1,7 +1,5 @@
 """Builds the proof file of a whole batch from the node's own chain, as a client does from the node's answers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final

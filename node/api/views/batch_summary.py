@@ -8,8 +8,6 @@ The counts are exact. The chain records no file sizes, so the node measures the 
 of a small batch, and a sample from each part of a large batch.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -9,8 +9,6 @@ Any key can claim that its batch replaces another. The claim counts only if all 
 A version that no longer counts still connects the versions before and after it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Builds the JSON for blocks and headers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from facechain.consensus.block import Block, SealedHeader

@@ -3,8 +3,6 @@
 Most of the response is the same for all images of one batch, so that text is cached.
 """
 
-from __future__ import annotations
-
 import json
 
 from facechain.consensus.audit.not_found_reliability import Search

@@ -1,7 +1,5 @@
 """Builds the JSON for checkpoint votes: the blocks that administrators have signed, and who signed each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

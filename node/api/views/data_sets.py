@@ -1,7 +1,5 @@
 """Builds the JSON of the list of data sets, which `facechain list` and the explorer show, and completes short ids."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Builds the JSON that lists who has been given the decryption key of a batch of encrypted images."""
 
-from __future__ import annotations
-
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import ViewGrant
 from facechain.node.api.base.chain_snapshot import ChainSnapshot

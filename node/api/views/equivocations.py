@@ -3,8 +3,6 @@
 The functions in this module must be called on the event loop's thread.
 """
 
-from __future__ import annotations
-
 from facechain.node.sync.equivocation import Equivocation, EquivocationKind, Equivocations
 
 from .blocks import JsonObject

@@ -6,8 +6,6 @@ never change, and what is known about withdrawals, which holds until the next bl
 filter are computed in a lane of their own, so that pages do not wait for them.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds the JSON for registered images: the registrations ("claims") of a hash, and perceptual hash matches."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

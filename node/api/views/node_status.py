@@ -1,7 +1,5 @@
 """Builds the JSON for the node's status, its peers and the network's genesis."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 

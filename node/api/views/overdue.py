@@ -4,8 +4,6 @@ This is the one rule behind `doctor`, the alert and the early warning of `--wait
 registration above the checkpoint, so an idle chain is never overdue.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache

@@ -5,8 +5,6 @@ proposal names its proposer, and says whether that key is disputed or reported a
 key that got its roles from such a key by a rotation.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final

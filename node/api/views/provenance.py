@@ -4,8 +4,6 @@ Each step in making images is a signed statement that refers to earlier steps. T
 references backwards, from a batch of images through the generator model to its training data.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

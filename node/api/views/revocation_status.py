@@ -3,8 +3,6 @@
 The rules are in `consensus.audit.combine_registrations`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from facechain.consensus.audit.combine_registrations import (

@@ -3,8 +3,6 @@
 The decisions come from `FileRule`. Calls block, so make them in an executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ registered a file erases it from all batches by erasing any of its own registrat
 Batches in the mempool count too, because an author may withdraw a version just after submitting the next.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 The store has no index by author, so the blocks are searched, a limited number for each request.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final

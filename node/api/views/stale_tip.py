@@ -1,7 +1,5 @@
 """Notices that the newest block is too old, and names the likely cause for `node status` and `doctor`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from facechain.consensus.base.display import duration_text

@@ -1,7 +1,5 @@
 """Builds the JSON for statements: their content, and how far each has got on its way into the chain."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds the JSON about protocol versions: the active one, any scheduled upgrade, and open upgrade requests."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from facechain.consensus.state import upgrade_prefix

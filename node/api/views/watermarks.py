@@ -1,7 +1,5 @@
 """Builds the JSON for the registrations that a watermark code or a seed commitment refers to."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final

@@ -5,8 +5,6 @@ its attachments stay until the whole batch is withdrawn or erased, or until an e
 attachments. Calls read the store, so make them in an executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self

@@ -4,8 +4,6 @@ The order matters, because peers refer to a file by its position in this list. C
 make them in an executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Finds the published sets on the chain, reading each block only once. Calls block, so make them in an executor."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

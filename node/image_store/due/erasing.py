@@ -8,8 +8,6 @@ All requests are carried out again at each start, since a restored backup may ha
 file is deleted, the modules `unservable_files` and `attachment_status` stop the node from serving it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ those that have not arrived. The status, `doctor`, the metrics, backups and `db 
 Calls read the store and the disk, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Collection, Container
 from dataclasses import dataclass, field

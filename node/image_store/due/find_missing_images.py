@@ -4,8 +4,6 @@ It also removes cached images that were withdrawn or whose blocks left the chain
 image folders, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@
 of each set. `node status`, `doctor` and the metrics show its summary.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Container, Generator, Iterator
 from dataclasses import dataclass, field

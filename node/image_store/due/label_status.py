@@ -4,8 +4,6 @@ One file has the labels of all parts of a batch, so an erasure or a withdrawal o
 store, so make them in an executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from facechain.consensus.audit.batch_groups import choose_parts

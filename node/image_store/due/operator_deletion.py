@@ -4,8 +4,6 @@ The files stay hidden, so they are neither fetched again nor reported as lost. T
 to time, because a restore or an upload may bring them back. Calls block, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Generator, Iterable, Iterator
 from itertools import chain, islice

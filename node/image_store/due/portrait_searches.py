@@ -4,8 +4,6 @@ The chain does not say whether a batch's files were uploaded. So a node asks its
 images, but soon gives up, because it can regenerate them. Times are monotonic seconds.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PATIENCE_SECONDS: Final = 300.0

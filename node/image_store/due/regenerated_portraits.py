@@ -8,8 +8,6 @@ A withdrawn, erased or hidden face is never regenerated. Nor is one of a batch t
 pruned block.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Applies `FileRule` to the images that HTTP and the wire read from the storage."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path

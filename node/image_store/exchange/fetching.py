@@ -5,8 +5,6 @@ later. `missing` determines what is needed, `sync.image_fetch` chooses the peers
 the files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ other would stall. The node then fetches the file, and the peer finds it when it
 reaches nodes that are not connected to its holder, even through nodes whose caches are full.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

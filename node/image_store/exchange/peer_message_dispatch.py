@@ -4,8 +4,6 @@ Those tasks count and fetch missing files, complete published sets, repair the u
 fetch images still answers requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 

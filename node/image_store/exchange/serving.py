@@ -4,8 +4,6 @@ Each peer has a byte rate limit. A peer that exceeds it gets an empty answer, so
 returns later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -12,8 +12,6 @@ Vanished uploads are fetched from peers and kept as uploads again, even if the n
 portraits count as missing only on the node to which they were uploaded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -9,8 +9,6 @@ Each file is recorded in the list of uploads. A missing or damaged file counts a
 author sends it again. The class is thread-safe. Calls block, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import logging

@@ -4,8 +4,6 @@ The node compares a queried image with such a copy to confirm that they look ali
 served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Such a file may be all that is left of an image. It also records, across restart
 kept as an upload and not in the cache. Calls do file I/O, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from pathlib import Path

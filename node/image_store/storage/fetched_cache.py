@@ -5,8 +5,6 @@ cache refuses new files instead of evicting old ones. Each file's modification t
 time, so no other index is needed after a restart. Calls do file I/O, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

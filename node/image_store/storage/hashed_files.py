@@ -6,8 +6,6 @@ stored. Quotas and permissions are the caller's job. Calls do file I/O, so make 
 
 # ruff: noqa: PTH108, PTH116, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

@@ -1,7 +1,5 @@
 """Defines which authors' published sets a node mirrors, and the limits on their size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Self

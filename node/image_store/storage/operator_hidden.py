@@ -4,8 +4,6 @@ Each is an empty marker file named by the image's file hash or the statement's i
 affects a running node at once.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

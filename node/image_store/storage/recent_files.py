@@ -3,8 +3,6 @@
 A file that many visitors ask for is then fetched once, and a peer for which it was fetched can collect it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -5,8 +5,6 @@ list of uploads, so a node that restarts often still reaches every file. A damag
 in the same way as when a read finds the damage. Images in an S3 bucket are left to the bucket's own checks.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

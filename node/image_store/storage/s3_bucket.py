@@ -7,8 +7,6 @@ immediately until `probe` succeeds, so that the outage does not tie up the node'
 with a single object, leave other calls alone. Calls block, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import threading

@@ -5,8 +5,6 @@ deletes the object. A file that the bucket refuses to send or delete holds up no
 The class is thread-safe. Calls block, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import random

@@ -5,8 +5,6 @@ pending writes and deletions, so that they survive a crash or an outage. If it i
 listing the bucket. It is thread-safe, and its calls do file I/O.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import threading

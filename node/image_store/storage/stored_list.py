@@ -5,8 +5,6 @@ limited size. The paths are not kept in memory. A download reads each path from 
 line. Calls block, so make them in an executor.
 """
 
-from __future__ import annotations
-
 import posixpath
 import sys
 import threading

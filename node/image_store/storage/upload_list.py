@@ -7,8 +7,6 @@ The files are authoritative, and `UploadedFiles.survey` corrects the list. A fai
 and never fails a start, an upload or an erasure. The class is thread-safe, and its calls do file I/O.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import threading

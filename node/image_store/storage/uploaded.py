@@ -8,8 +8,6 @@ An upload may be reported as stored only after `sync`. A power cut before that c
 `survey` and `confirm` set such files aside as damaged.
 """
 
-from __future__ import annotations
-
 import errno
 import math
 import os

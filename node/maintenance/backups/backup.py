@@ -10,8 +10,6 @@ Uploads that the node has lost are copied from the earlier backups that the new 
 `earlier_backups`).
 """
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass, replace

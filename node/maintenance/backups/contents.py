@@ -10,8 +10,6 @@ Some backups have neither the list nor the marker. In those, only the images can
 because each image is named by its hash.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import json

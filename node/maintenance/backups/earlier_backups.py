@@ -7,8 +7,6 @@ A file is copied only if its content matches the hash in its name. It therefore 
 earlier backup is complete, or which node it belongs to.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

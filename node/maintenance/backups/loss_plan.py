@@ -3,8 +3,6 @@
 `doctor`, the `db` commands and the node's log all print the plan that is made here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path

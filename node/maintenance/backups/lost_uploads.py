@@ -1,7 +1,5 @@
 """Reports the uploads that a node has lost and how to recover them, for `db backup` and `db verify`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

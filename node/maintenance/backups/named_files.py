@@ -1,7 +1,5 @@
 """Deals with the paths in a node's settings, which a new server may not have."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@ Only files with known names are copied, since any other file may be a passphrase
 without a passphrase are copied only on request. The names of the files left out are reported.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

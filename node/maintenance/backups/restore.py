@@ -5,8 +5,6 @@ new server, the genesis file is written last, so that no node can start there wi
 chain. If a power cut interrupts the restore at any point, running the same command again finishes it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import filecmp
 import shutil

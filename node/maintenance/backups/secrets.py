@@ -4,8 +4,6 @@ A key with a passphrase is of no use to somebody who finds the backup, so it is 
 is copied only on request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -5,8 +5,6 @@ it is erased on the chain, or once the operator has accepted its loss in one of 
 describes.
 """
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Iterable, Iterator

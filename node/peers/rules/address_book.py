@@ -10,8 +10,6 @@ Manual addresses, which the operator adds, need no slot. They are retried foreve
 `outbound` decides when to connect to which address, and `bans` keeps the bans.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace

@@ -7,8 +7,6 @@ Addresses reported by peers in one network group (IP prefix) are confined to a f
 Addresses that lie in one group are confined to a few buckets of the tried table.
 """
 
-from __future__ import annotations
-
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.hashing import tagged_hash
 from facechain.node.wire.address_groups import Reach, network_group, reach_of

@@ -3,8 +3,6 @@
 Times are Unix milliseconds, since the address book outlives the process.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, Protocol
 

@@ -4,8 +4,6 @@ A peer's allowance refills slowly, and grows by one full reply when this node as
 beyond the allowance are ignored, which stops flooding without affecting honest peers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from facechain.consensus.base.encoding import pack

@@ -8,8 +8,6 @@ network, because many honest nodes may share one.
 Times are Unix milliseconds, since bans outlive the process.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass

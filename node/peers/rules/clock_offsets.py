@@ -4,8 +4,6 @@ Inbound peers are ignored, because one host could reconnect to skew the median. 
 operator; it never adjusts its time.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from statistics import median

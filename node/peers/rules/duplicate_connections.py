@@ -1,7 +1,5 @@
 """Chooses between two connections to the same node, and detects when another node is using this node's key."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from facechain.node.repair_advice import COPIED_NODE

@@ -8,8 +8,6 @@ The steps and their order are those of Bitcoin Core's `SelectNodeToEvict`. The p
 of the slots, so that a node with few slots can still evict.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ Offences and bans are counted by reason. A reason is one of this node's own code
 small.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final

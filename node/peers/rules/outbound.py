@@ -9,8 +9,6 @@ cannot find and cut them. They become the *anchors* that the node redials after 
 its address book and forcing a restart does not isolate it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass

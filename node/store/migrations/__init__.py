@@ -5,8 +5,6 @@ version and the older release can still use it. After a crash, the migration res
 opened.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from types import MappingProxyType

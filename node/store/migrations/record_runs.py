@@ -6,8 +6,6 @@ migrated too. The tables are read in several passes to limit memory, and each ru
 one transaction. An interrupted migration starts over if an older release has changed the tip since.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator
 from itertools import islice

@@ -8,8 +8,6 @@ As the chain grows, adjacent runs are merged into larger ones. The store does th
 ledger state does. A run that the state commits to may therefore already be part of a larger stored run.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Sequence

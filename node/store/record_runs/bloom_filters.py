@@ -5,8 +5,6 @@ gets a filter, so that a look-up can skip most runs. About one in 150 absent has
 costs one search of the run. Filters exist only in memory and are built lazily, at most one per look-up.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass

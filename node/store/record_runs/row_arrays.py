@@ -4,8 +4,6 @@ Each row maps an image's hash to the place of its record on the chain. The row l
 `row_layout`. Other modules import this one lazily, so that numpy is loaded only when needed.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines the rows of the index that finds a registered image by its hash, and builds them without NumPy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

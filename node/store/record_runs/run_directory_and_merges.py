@@ -9,8 +9,6 @@ Entries of merged runs are kept, so that disconnecting a block can undo a merge 
 version 2, the chain's state includes hashes of these runs, so the merge rule is part of consensus.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ All functions work inside the caller's transaction. The tables depend only on th
 then disconnecting a block restores them byte for byte.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final

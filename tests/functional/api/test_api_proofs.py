@@ -1,7 +1,5 @@
 """Proofs for light clients over HTTP, from a node that mines."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

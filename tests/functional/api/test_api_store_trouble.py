@@ -1,7 +1,5 @@
 """What the API says while the store takes no changes, without a restart."""
 
-from __future__ import annotations
-
 from facechain.node.api.base.events import StoreChanged
 from facechain.node.api.handlers.event_stream import event_view
 from facechain.node.store.errors import StoreFull

@@ -1,7 +1,5 @@
 """What the API and the explorer say of a protocol version that is scheduled."""
 
-from __future__ import annotations
-
 import re
 
 from facechain.consensus.payloads import ProtocolUpgrade

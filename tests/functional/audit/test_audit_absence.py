@@ -1,7 +1,5 @@
 """An image that is not registered: one command saves the proof, another checks it without the node."""
 
-from __future__ import annotations
-
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`headers sync`, `role prove` and `verify` with headers: a chain and its proofs, kept without a node."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

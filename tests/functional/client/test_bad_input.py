@@ -1,7 +1,5 @@
 """Bad input of every sort to real processes: one clear line, the right exit code, and nothing acknowledged is lost."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import json

@@ -1,7 +1,5 @@
 """Images that were uploaded to one node, on the others: real nodes that fetch them from each other."""
 
-from __future__ import annotations
-
 import time
 
 import aiohttp

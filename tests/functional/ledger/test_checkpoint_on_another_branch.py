@@ -1,7 +1,5 @@
 """Two whole nodes on two chains, and a quorum's votes on the one with less work."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from facechain.consensus.block import Block

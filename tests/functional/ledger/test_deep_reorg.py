@@ -1,7 +1,5 @@
 """A reorganisation of 2,000 blocks on disk: as one transaction, in bounded memory, and no statement is lost."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Keys that said two things in one place are counted, logged, published and shown, and nobody is punished for it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A network goes over to another protocol version: a node that knows it goes on, one that does not stops before."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Deep reorganisations and refused forks are counted, logged, published and shown by the API."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`facechain checkpoint witness` as processes beside real nodes: a quorum of two, kills and a partition."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """`facechain db` beside a running node, and on a store that it left."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

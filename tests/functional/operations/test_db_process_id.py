@@ -1,7 +1,5 @@
 """`facechain db` beside a process of another container that has the same process id."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A whole node whose disk is full: it says so, takes nothing, answers reads, and goes on when there is room."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

@@ -1,7 +1,5 @@
 """Whole nodes connected over TLS on loopback, in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from functools import partial

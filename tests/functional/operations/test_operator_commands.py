@@ -1,7 +1,5 @@
 """`node status`, `node stop`, `doctor` and `db restore` beside a real node and on what it left."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Addresses and clocks between real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

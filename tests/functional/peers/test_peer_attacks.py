@@ -1,7 +1,5 @@
 """Attacks on connections and addresses of a real node, from other addresses of loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

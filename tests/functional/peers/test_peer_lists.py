@@ -1,7 +1,5 @@
 """The operator's lists on a running node: who is let in, who is not, and at which step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What /metrics says of peers: addresses, connections, bans, evictions and feelers of live nodes."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Two connections between the same nodes: which one stays, as both ends say, whoever has the smaller key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """What a node remembers of its peers from run to run, and how it tries addresses, with real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """`facechain peers` against real nodes."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A node that is killed in the middle of a catch-up goes on from what it had, while the network goes on mining."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """Running nodes tell how far behind they are, and what relaying costs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Two endpoints over TLS 1.3 on loopback: messages both ways, and every way in which a connection ends."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

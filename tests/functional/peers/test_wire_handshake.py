@@ -1,7 +1,5 @@
 """Handshakes on real sockets: relays, other networks, oneself, silence and strangers, refused by name."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Attacks on what the victim knows of other nodes: floods, lies, lures, and questions that collect it all."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

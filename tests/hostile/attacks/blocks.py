@@ -1,7 +1,5 @@
 """Attacks with bodies: changed, never delivered, larger than memory, invalid inside, or held back on purpose."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

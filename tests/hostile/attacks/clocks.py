@@ -1,7 +1,5 @@
 """Attacks on the victim's idea of the time."""
 
-from __future__ import annotations
-
 import asyncio
 
 from facechain.node.service import clock_ms

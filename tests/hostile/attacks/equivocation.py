@@ -1,7 +1,5 @@
 """Attacks by keys that say two things in one place: legal, counted and shown, and nobody is banned for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

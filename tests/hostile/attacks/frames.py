@@ -1,7 +1,5 @@
 """Attacks with bytes: frames that are too long, cut short, nested, compressed, or no frames at all."""
 
-from __future__ import annotations
-
 import zlib
 
 from facechain.node.wire import messages as wire

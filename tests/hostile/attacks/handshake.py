@@ -1,7 +1,5 @@
 """Attacks on the handshake: whose key, which network, which certificate, and how long it may take."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from typing import Any

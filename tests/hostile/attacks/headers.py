@@ -1,7 +1,5 @@
 """Attacks with headers: without work, without authority, without end, out of order, and from another time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

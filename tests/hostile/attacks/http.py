@@ -1,7 +1,5 @@
 """Attacks on the HTTP port, and with HTTP on the peer port: slow, large, without a token, garbage."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Attacks with more headers than one message holds: far ahead of the tip, with little work, and exchanged meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from facechain.consensus.block import SealedHeader

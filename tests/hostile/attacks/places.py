@@ -1,7 +1,5 @@
 """Attacks on connections as such: all places taken, sockets that say nothing, listeners that never answer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

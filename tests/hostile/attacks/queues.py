@@ -1,7 +1,5 @@
 """Attacks on what waits to be sent."""
 
-from __future__ import annotations
-
 import asyncio
 
 from facechain.node.wire import messages as wire

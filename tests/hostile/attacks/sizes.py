@@ -1,7 +1,5 @@
 """One item or one byte more than a limit of the protocol allows, for each of them."""
 
-from __future__ import annotations
-
 from facechain.node.wire import limits
 from facechain.node.wire import messages as wire
 from hostile.arena import Arena

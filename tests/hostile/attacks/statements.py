@@ -1,7 +1,5 @@
 """Attacks with statements: offered and never sent, forged, from nobody, out of order, from a revoked key, in masses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Attacks with too many messages, with none, with answers nobody asked for, and with ears that do not listen."""
 
-from __future__ import annotations
-
 import asyncio
 
 from facechain.node.wire import messages as wire

@@ -10,8 +10,6 @@ Needs click and what facechain itself needs, so that another installed version c
 extra are passed over and named.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import json

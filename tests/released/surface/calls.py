@@ -1,7 +1,5 @@
 """Signatures as text, as in `(path, *, seed=…)`, and what a caller of the old one can no longer do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 

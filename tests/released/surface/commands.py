@@ -1,7 +1,5 @@
 """The command line: every command with its options, their defaults, choices and variables."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from collections.abc import Iterator

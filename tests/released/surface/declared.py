@@ -3,12 +3,11 @@
 Such a type has no declared path, so it may move or be renamed. Its public members must stay.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect
 import re
+from annotationlib import Format, get_annotations
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from importlib.util import resolve_name
@@ -36,7 +35,7 @@ def members(cls: type) -> dict[str, Member]:
     return {
         name: Member(base.__module__, definition)
         for base in filter(is_ours, reversed(cls.__mro__))
-        for name, definition in (vars(base) | vars(base).get("__annotations__", {})).items()
+        for name, definition in (vars(base) | get_annotations(base, format=Format.STRING)).items()
         if name[0] != "_" and not isinstance(definition, MethodDescriptorType)
     }
 
@@ -65,7 +64,7 @@ def annotated_types(member: Member) -> Iterator[type]:
     """Yield our classes that the annotations of a member name, directly or through aliases."""
     path, item = member
     item = getattr(item, "fget", None) or getattr(item, "func", None) or getattr(item, "__func__", item)
-    texts = item.__annotations__.values() if inspect.isfunction(item) else [item]
+    texts = get_annotations(item, format=Format.STRING).values() if inspect.isfunction(item) else [item]
     pending = [Member(path, text) for text in texts if isinstance(text, str)]
     for path, text in pending:  # grows on the way
         for name in re.findall(r"\w+", text):

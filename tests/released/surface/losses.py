@@ -1,7 +1,5 @@
 """What the parts of the comparison share: the package's name, and where they put what is gone or narrower."""
 
-from __future__ import annotations
-
 from typing import Any
 
 PACKAGE = "facechain"

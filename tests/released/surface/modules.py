@@ -1,9 +1,8 @@
 """What programs import: the documented packages with their public names and the parameters of what can be called."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
+from annotationlib import Format
 from typing import Any
 
 from released.surface.calls import lost_calls
@@ -20,7 +19,7 @@ def signature(owner: Any, name: str) -> str | None:
         is_callable = inspect.isfunction(value) or inspect.ismethod(value) or hasattr(value, "__wrapped__")
     if not is_callable:
         return None
-    given = list(inspect.signature(value).parameters.values())
+    given = list(inspect.signature(value, annotation_format=Format.STRING).parameters.values())
     if inspect.isclass(owner) and inspect.isfunction(inspect.getattr_static(owner, name)):
         del given[0]  # self
     plain = [item.replace(annotation=item.empty) for item in given]

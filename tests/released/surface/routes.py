@@ -1,7 +1,5 @@
 """The HTTP API: what every route of the OpenAPI document offers and needs."""
 
-from __future__ import annotations
-
 import importlib
 import re
 from collections.abc import Iterator

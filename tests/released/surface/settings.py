@@ -1,7 +1,5 @@
 """A node's settings: every key with its default, and a line that sets it."""
 
-from __future__ import annotations
-
 import json
 import re
 import tempfile

@@ -1,7 +1,5 @@
 """The names that the client package exports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from facechain import client

@@ -1,7 +1,5 @@
 """Headers, seals and bodies: their bytes, and what a nonce costs."""
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The header tree: fork choice, refusals by checkpoint and depth, locators, missing bodies."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The header tree in detail: ties, repeats, boundaries, and the words of its refusals."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import RuleViolation, Temporary

@@ -1,7 +1,5 @@
 """The header tree drops old headers from memory, and reads them from a store when it needs them again."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.chain import BlockTree

@@ -1,7 +1,5 @@
 """Names and numbers on the wire."""
 
-from __future__ import annotations
-
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction, StageType
 
 

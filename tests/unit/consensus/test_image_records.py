@@ -1,7 +1,5 @@
 """Packed records: 70 bytes each, with an RFC 6962 root and proofs."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base import merkle

@@ -1,7 +1,5 @@
 """Latents: a function of (seed, index) alone, approximately standard normal, exact in binary32."""
 
-from __future__ import annotations
-
 import hashlib
 import struct
 import sys

@@ -1,7 +1,5 @@
 """Parameters and genesis: what a network is, and that its id commits to all of it."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, fields, replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Payloads of every kind: one byte form each, and every field checked by name."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which runs a chain has, and what it commits to of them."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import DecodeError, RuleViolation

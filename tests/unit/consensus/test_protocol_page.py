@@ -1,7 +1,5 @@
 """The tables of docs/protocol.md say what the code does."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from pathlib import Path
 

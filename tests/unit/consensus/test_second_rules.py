@@ -1,7 +1,5 @@
 """What version 2 of the protocol adds, each rule with the block before it breaks and the one after."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

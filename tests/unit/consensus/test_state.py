@@ -1,7 +1,5 @@
 """The chain state: entries, sub-roots, proofs, and that undo data takes every block back exactly."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What statements do to the state: roles, quorums, rotation, references, checkpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

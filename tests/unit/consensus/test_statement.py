@@ -1,7 +1,5 @@
 """Statements: the signed header, the detached payload, id and leaf."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Which version a block has: requests, decisions, what replaces and what takes back a schedule."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import DecodeError, RuleViolation

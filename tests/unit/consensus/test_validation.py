@@ -1,7 +1,5 @@
 """Every rule by name: for each, an object that breaks it and nothing that comes before it."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each limit from both sides, and each refusal in its own words: expected and got are promised to people."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 The second half imports nothing of `facechain`: only hashlib, struct, msgpack and PyNaCl.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import struct

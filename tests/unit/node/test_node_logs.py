@@ -1,7 +1,5 @@
 """What a node's log says, what it leaves out, and where it goes on."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """Makes one attempt to complete one set: finds each missing file, chooses a peer for it, and stores it."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -6,8 +6,6 @@ incomplete is retried after growing pauses, and soon after a peer connects. Only
 used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import logging

@@ -4,8 +4,6 @@ A peer that the operator has named in the settings is served at full speed. Othe
 address, which counts both the bytes sent and the processor time of their requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

@@ -4,8 +4,6 @@ Nothing is ever deleted to free space. Each file's status on the chain is checke
 because it may have been erased during the download. Calls block, so make them in an executor, one at a time.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ More open requests keep a high-latency connection busy, but blocks then have to 
 number therefore rises only while replies arrive about as quickly as on an idle connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -5,8 +5,6 @@ which peer sent them, so that the right peer is blamed. It also limits the numbe
 do file I/O, so make them in an executor, one at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Which blocks an administrator vouches for, and which votes keep it from doing so."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

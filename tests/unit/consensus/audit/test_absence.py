@@ -1,7 +1,5 @@
 """Proofs that a chain has no record with some pixels."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

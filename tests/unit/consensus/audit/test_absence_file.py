@@ -1,7 +1,5 @@
 """Each layer of a proof of absence, and what vouches for it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The walk from the genesis' administrators to today's, and what an auditor remembers of it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache

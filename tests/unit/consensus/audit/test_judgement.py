@@ -1,7 +1,5 @@
 """The answer to an audit: what vouches, what speaks against an image, and how several registrations count together."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The light client: headers, seals and proofs of authority in, the best authorised chain out."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Evidence under a block that administrators vouched for: what the links and later retractions must be."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Files of proofs: role files, headers files, and evidence beside a proven chain of headers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 

@@ -1,7 +1,5 @@
 """A light client that goes on from the end of the chain it kept."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Roles and old headers, proven to someone who holds one header."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache

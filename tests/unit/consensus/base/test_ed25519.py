@@ -3,8 +3,6 @@
 Vectors: tests/vectors/ed25519_speccheck.json, ed25519_cctv.json, ed25519_rfc8032.json, ed25519_wycheproof.json.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The canonical encoding: one form of every value, and hostile input costs no more than its own length."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The sparse tree against its definition after every change, and each refusal in its own words."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 

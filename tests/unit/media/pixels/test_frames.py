@@ -1,7 +1,5 @@
 """Transparent, 16-bit and animated images: their samples, and what their pixel hash does and does not depend on."""
 
-from __future__ import annotations
-
 import io
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Large images are read with modest memory, and what exceeds a limit is refused before it is decoded."""
 
-from __future__ import annotations
-
 import io
 import struct
 import tracemalloc

@@ -1,7 +1,5 @@
 """The perceptual hash: copies are near, other pictures are far, and every bit is exact."""
 
-from __future__ import annotations
-
 import io
 import math
 from fractions import Fraction

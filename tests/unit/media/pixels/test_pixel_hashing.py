@@ -1,7 +1,5 @@
 """Which files are registered, and that the pixel hash does not depend on their coding."""
 
-from __future__ import annotations
-
 import io
 import struct
 import sys

@@ -1,7 +1,5 @@
 """A cut-out is found and confirmed in copies that were flattened."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

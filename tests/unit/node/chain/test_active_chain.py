@@ -1,7 +1,5 @@
 """The chain state over both stores: connecting, reorganising, refusing, restarting, indexes and templates."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The chain writer: groups of blocks, a store that fails and recovers, cancelled callers, and orphans."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

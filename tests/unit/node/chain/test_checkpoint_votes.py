@@ -1,7 +1,5 @@
 """Where administrators call a node that is on another chain than the one that a quorum vouched for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A chain state that keeps few headers in memory does what one does that keeps them all."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Reorganisations too large for one transaction: done in steps, they end as others do."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.block import Block

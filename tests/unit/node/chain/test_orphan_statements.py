@@ -1,7 +1,5 @@
 """Orphan statements: found by what they wait for, bounded in number and bytes."""
 
-from __future__ import annotations
-
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.chain.orphan_statements import Orphans

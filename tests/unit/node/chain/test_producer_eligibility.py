@@ -1,7 +1,5 @@
 """Who may seal is known as soon as the parent is connected, at any depth, and not a moment earlier."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import RuleViolation

@@ -1,7 +1,5 @@
 """A node that stands before an unknown version: it ends, unless the network is on another branch."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What a chain under protocol version 2 commits to of its records, as a node keeps it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """A key that was revoked: what it said too late does not get in, and what it seals in the past does not win."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 

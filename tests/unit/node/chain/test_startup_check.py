@@ -1,7 +1,5 @@
 """The start-up self-check: each kind of damage that it claims to find is found, and a sound store passes."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

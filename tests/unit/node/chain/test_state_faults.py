@@ -1,7 +1,5 @@
 """The chain state when blocks come in a bad order, break rules late, or are never delivered."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

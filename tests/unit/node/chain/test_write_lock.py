@@ -1,7 +1,5 @@
 """Blocks go before statements, and statements are not passed over for ever."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AbstractAsyncContextManager
 

@@ -1,7 +1,5 @@
 """Viewers' keys at rest, and wrapped keys against RFC 9180 done by hand."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from dataclasses import replace

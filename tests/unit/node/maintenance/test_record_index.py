@@ -1,7 +1,5 @@
 """A store whose chain commits to its records: checked, carried away as a snapshot, and checked again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

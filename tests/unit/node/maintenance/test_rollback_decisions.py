@@ -1,7 +1,5 @@
 """Getting a chain over a decision that ends it: the statement does not come back into the next block."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

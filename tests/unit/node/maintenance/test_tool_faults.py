@@ -1,7 +1,5 @@
 """The store dies at the n-th operation of a tool, for every n: what is left verifies, and the tool can be run again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

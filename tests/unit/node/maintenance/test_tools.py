@@ -1,7 +1,5 @@
 """The tools on a store that nobody else uses: what they change, what they refuse, and that the result verifies."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The levels of a check: a sound store passes them all, and one changed row of any table is named."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

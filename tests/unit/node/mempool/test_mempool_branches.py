@@ -1,7 +1,5 @@
 """What was acknowledged, when branches replace each other: refused on one, back on another, and over deaths."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Self

@@ -1,7 +1,5 @@
 """What the pool makes of the rules that came with protocol version 2."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import RuleViolation

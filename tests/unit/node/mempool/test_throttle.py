@@ -1,7 +1,5 @@
 """What submitters may have waiting follows what the chain seals, and is shared among nodes and authors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

@@ -1,7 +1,5 @@
 """The order in which idle producers start: everybody's own place, another one for each tip, nobody waited for long."""
 
-from __future__ import annotations
-
 import asyncio
 
 from facechain.consensus.header_tree_node import HeaderNode

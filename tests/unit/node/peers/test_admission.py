@@ -1,7 +1,5 @@
 """Who is let in: lists, bans and named peers, before and after the proof of identity."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

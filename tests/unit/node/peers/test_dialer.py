@@ -1,7 +1,5 @@
 """The dialer: peers that refuse are left alone for longer, and no address ends the dialing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Peers are told of new statements a few at a time, in turn, and not of what they told themselves."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import cast
 

@@ -1,7 +1,5 @@
 """A connection that died silently is found out when its peer comes back by another one."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

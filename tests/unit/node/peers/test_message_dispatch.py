@@ -1,7 +1,5 @@
 """A message of many statements is read in many turns of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The hub of a real node against peers that misbehave, vanish or are slow, and over a store that fails."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -1,7 +1,5 @@
 """The stored address book, bans and anchors."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

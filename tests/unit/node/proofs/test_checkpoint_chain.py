@@ -1,7 +1,5 @@
 """Links from the genesis, as a node finds them on its chain and proves registrations under the last one."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node proves roles and headers from its store; a light client takes them."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

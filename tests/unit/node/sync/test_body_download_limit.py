@@ -1,7 +1,5 @@
 """Bodies under way are bounded in bytes, whatever the number of peers, and all of them arrive."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.block import Block

@@ -1,7 +1,5 @@
 """After a partition a quorum vouched in the half with less work: the votes travel, then its headers and bodies."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

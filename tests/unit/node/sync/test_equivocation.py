@@ -1,7 +1,5 @@
 """What counts as saying two things in one place, and how much of it is remembered."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.signing import LedgerKey

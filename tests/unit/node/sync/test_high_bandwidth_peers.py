@@ -1,7 +1,5 @@
 """Who is asked to announce blocks with leaves: few peers, those that were first, and one that this node chose."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.payloads import Cancel

@@ -1,7 +1,5 @@
 """Fetching image files from peers: whom the machine asks, what it takes, and when it gives up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

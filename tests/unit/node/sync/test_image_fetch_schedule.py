@@ -1,7 +1,5 @@
 """In which order blocks are looked at for missing images."""
 
-from __future__ import annotations
-
 from facechain.node.sync.image_fetch_schedule import (
     PAUSE_SECONDS_MAX,
     PENDING_RETRIES_MAX,

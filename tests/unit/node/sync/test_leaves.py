@@ -1,7 +1,5 @@
 """A block that is announced by its header alone: its leaves are asked for, then what is not here."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

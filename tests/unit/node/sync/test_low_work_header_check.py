@@ -1,7 +1,5 @@
 """Header chains of little work: what they cost, what passes, and what an exchange between the passes meets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache

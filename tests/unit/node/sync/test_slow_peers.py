@@ -1,7 +1,5 @@
 """Peers that are slow and honest, alone or beside others: they answer one question after the other, every 8 to 15 s."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 import pytest

@@ -1,7 +1,5 @@
 """Statement relay between nodes on a simulated network."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.payloads import Cancel

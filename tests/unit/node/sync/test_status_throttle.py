@@ -1,7 +1,5 @@
 """A node's peers learn that it has followed, whoever told it of the block."""
 
-from __future__ import annotations
-
 from facechain.node.sync.status_throttle import StatusThrottle
 from facechain.node.wire import messages as wire
 from support.chain import ChainBuilder, make_genesis

@@ -1,7 +1,5 @@
 """Synchronisation with peers that lie, stall, vanish or answer in part."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

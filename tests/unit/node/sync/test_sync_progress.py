@@ -1,7 +1,5 @@
 """What a node says of how far behind it is, and whom it cannot be fooled by; bodies of pruned nodes."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.block import Block

@@ -1,7 +1,5 @@
 """Slow, dripping and stalling peers beside prompt ones; catching up while blocks are mined, and after a crash."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

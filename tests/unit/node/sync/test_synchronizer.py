@@ -1,7 +1,5 @@
 """Synchronisation and block relay between whole nodes on a simulated network."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

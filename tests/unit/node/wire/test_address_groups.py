@@ -1,7 +1,5 @@
 """Network groups, and who may name which address."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.node.settings.value_types import Endpoint

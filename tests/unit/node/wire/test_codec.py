@@ -1,7 +1,5 @@
 """Frames: every message comes back, every limit holds, and nothing but a typed refusal leaves the decoder."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgpack

@@ -1,7 +1,5 @@
 """A deadline of every frame: one timer, however often it begins anew."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

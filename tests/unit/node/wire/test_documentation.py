@@ -1,7 +1,5 @@
 """docs/wire.md says what the code does: every row of every table."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The identity handshake, machine against machine: the good case and every typed refusal, on both sides."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 from typing import Any

@@ -1,7 +1,5 @@
 """Places of sockets before their proof."""
 
-from __future__ import annotations
-
 from facechain.node.wire.handshake_slots import PendingSockets
 from support.peer_books import public_host
 

@@ -1,7 +1,5 @@
 """The limits table is complete and consistent with what uses it."""
 
-from __future__ import annotations
-
 from facechain.node.wire import limits
 from facechain.node.wire.limits import LIMITS, ConnectionLimits, Timeouts
 from facechain.node.wire.messages import MESSAGES

@@ -1,7 +1,5 @@
 """Row by row: what the limits table says is what the code that is limited uses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Bodies and answers are cut into frames that hold and that join to the whole again."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Rates, solicitation and pings of one connection, on a clock that the test moves."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.node.base.token_bucket import TokenBucket

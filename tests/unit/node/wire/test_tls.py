@@ -1,7 +1,5 @@
 """The node's own certificate: made once, private, and refused with a way out when it is damaged."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from pathlib import Path

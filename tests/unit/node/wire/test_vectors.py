@@ -1,7 +1,5 @@
 """The golden frames, which another implementation can check itself against."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What an auditor keeps of a network, and how it is brought up to a node's chain."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

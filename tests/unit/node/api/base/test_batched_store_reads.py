@@ -1,7 +1,5 @@
 """Small reads in groups: in the executor, or by the loop itself once answers are quick."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator, Sequence

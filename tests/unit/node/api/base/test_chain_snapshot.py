@@ -1,7 +1,5 @@
 """Quick looks at the chain: which thread takes them."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """How many uploaded images are decoded at a time, and who is sent away."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 import threading

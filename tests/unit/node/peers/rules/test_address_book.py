@@ -1,7 +1,5 @@
 """The address book, rule by rule."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import DecodeError

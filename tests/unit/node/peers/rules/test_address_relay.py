@@ -1,7 +1,5 @@
 """How much a peer may tell, who hears of it, and what clocks say."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.node.peers.rules.address_relay import (

@@ -1,7 +1,5 @@
 """Bans and the offences that lead to them."""
 
-from __future__ import annotations
-
 import pytest
 
 from facechain.consensus.base.errors import RULES, DecodeError

@@ -1,7 +1,5 @@
 """Who makes room, protection by protection, and an attack on all places at once."""
 
-from __future__ import annotations
-
 import dataclasses
 import random
 

@@ -1,7 +1,5 @@
 """Which address is dialed next."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

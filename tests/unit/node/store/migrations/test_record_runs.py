@@ -1,7 +1,5 @@
 """From schema 1 to 2: nothing is lost, whatever instant the process dies at, also when an old node wrote between."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from pathlib import Path

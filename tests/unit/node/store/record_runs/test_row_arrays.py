@@ -1,7 +1,5 @@
 """The order of rows is that of their bytes, also where an adversary chose the first ones."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 from hypothesis import given, settings

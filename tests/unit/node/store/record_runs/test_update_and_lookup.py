@@ -1,7 +1,5 @@
 """The record index against brute force: what it finds, and that a disconnect is the exact inverse of a connect."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 
