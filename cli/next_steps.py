@@ -30,11 +30,11 @@ from facechain.client.submitting.key_rotation_lookup import NO_ROLE
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined, kind_of, steps_of
 from facechain.media.dataset.link import is_web_address
+from facechain.node.base.trial_advice import QUICK_WAY, own_server
 from facechain.node.keys.keystore import KeyNotFound, Keystore
 from facechain.node.settings.last_start import configured_api, has_node
 from facechain.node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
 from facechain.system.data_dir import DataDir, default_data_dir
-from facechain.system.trial_advice import QUICK_WAY, own_server
 
 from .errors import advice_of, changed_command
 

@@ -37,8 +37,8 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import ImageBatch, ViewGrant
 from facechain.consensus.statement import Statement
 from facechain.media.formats.identification import format_of
+from facechain.node.base.role_advice import grant_advice
 from facechain.system.files.synced import make_folders
-from facechain.system.role_advice import grant_advice
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey

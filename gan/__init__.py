@@ -1,10 +1,10 @@
 """The producer's pipeline: from photographs of real faces to a batch of synthetic ones that is ready to register.
 
 The method is PPSA-GAN (Ul Ghani et al. 2024): a DCGAN with self-attention, whose images are clustered and
-recorded on a ledger. `data` decodes a data set and holds out some people. `training` fits the networks of
-`model` to the others, optionally with differential privacy. `batch` then renders faces (`faces`), drops those
-that are too close to a training face, clusters the rest (`clusters`) and writes a batch folder. `metrics`,
-`privacy` and `report` measure a generator, and `expression` is a separate classifier of facial expressions.
+recorded on a ledger. `real_faces` decodes a data set and holds out some people. `training` fits the networks of
+`models` to the others, optionally with differential privacy. `producing` then renders faces, drops those that are
+too close to a training face, clusters the rest and writes a batch folder. `measuring` judges a generator, and
+`research` has the recipes and experiments that the producer does not need.
 
 Two requirements shape the code. An auditor must be able to render a registered image again, so an image
 depends only on the generator's file, a seed, an index and the micro-batch size. And real faces, and features
@@ -19,14 +19,18 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from facechain.gan.batch.produce import ProducedBatch
-    from facechain.gan.faces.portraits import Portraits
-    from facechain.gan.production import produce
+    from facechain.gan.models.generators.portraits import Portraits
+    from facechain.gan.producing.produce import ProducedBatch
+    from facechain.gan.producing.production import produce
 
 __all__ = ("Portraits", "ProducedBatch", "produce")
 
 if not TYPE_CHECKING:  # imported on first use, because most commands need neither NumPy nor ONNX Runtime
-    _MODULES = {"Portraits": "faces.portraits", "ProducedBatch": "batch.produce", "produce": "production"}
+    _MODULES = {
+        "Portraits": "models.generators.portraits",
+        "ProducedBatch": "producing.produce",
+        "produce": "producing.production",
+    }
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:

@@ -25,7 +25,7 @@ from .review import review_options, run_and_review
 
 if TYPE_CHECKING:
     from facechain.cli.common.certificate_options import MarkSigner
-    from facechain.gan.data.datasets import FaceSet
+    from facechain.gan.real_faces.datasets import FaceSet
     from facechain.media.anonymization.conversion.output_options import OutputOptions
     from facechain.media.anonymization.painter import FacePainter
     from facechain.media.anonymization.stand_ins.portraits import StandIns
@@ -206,7 +206,7 @@ def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
 
 
 def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
-    from facechain.gan.data.aligned_crops import open_people
+    from facechain.gan.real_faces.aligned_crops import open_people
 
     faces = open_people(source, folders_are_people=folders_are_people)
     for line in faces.census.lines():
@@ -217,7 +217,7 @@ def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
 def _release(
     faces: FaceSet, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
 ) -> None:
-    from facechain.gan.data.person_folders import guess_warning
+    from facechain.gan.real_faces.person_folders import guess_warning
     from facechain.media.anonymization import release_k_anonymous
 
     warning = guess_warning(faces)

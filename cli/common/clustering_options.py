@@ -9,7 +9,7 @@ import click
 from .options import add_options, bundle_options, file_option
 
 if TYPE_CHECKING:
-    from facechain.gan.clusters.clustering import ClusteringOptions
+    from facechain.gan.producing.clusters.clustering import ClusteringOptions
 
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -75,9 +75,9 @@ def _clustering(
     small_clusters: str,
     cluster_backend: str,
 ) -> ClusteringOptions:
-    from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
-    from facechain.gan.clusters.image_features import ClusterBy, FaceFraming
-    from facechain.gan.clusters.kmeans import KMeansBackend
+    from facechain.gan.producing.clusters.clustering import ClusteringOptions, SmallClusters
+    from facechain.gan.producing.clusters.image_features import ClusterBy, FaceFraming
+    from facechain.gan.producing.clusters.kmeans import KMeansBackend
 
     return ClusteringOptions(
         clusters=clusters,

@@ -6,7 +6,7 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
-from facechain.gan.generator_choice import GeneratorChoice
+from facechain.gan.producing.generator_choice import GeneratorChoice
 
 from .generator_options import PRINTED, device_option, micro_batch_option
 from .options import LongNameOption, add_options, bundle_options

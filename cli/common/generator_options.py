@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.gan.messages import Messages
+from facechain.gan.producing.messages import Messages
 
 from .options import file_option
 from .output import emit, facts, plain, say, say_detail
 from .progress import progress_bar
 
 if TYPE_CHECKING:
-    from facechain.gan.data.datasets import FaceSet
-    from facechain.gan.data.identities import PeopleRule
-    from facechain.gan.data.reading_rules import ReadingRules
+    from facechain.gan.real_faces.datasets import FaceSet
+    from facechain.gan.real_faces.identities import PeopleRule
+    from facechain.gan.real_faces.reading_rules import ReadingRules
 
 DEVICES: Final = ("auto", "cpu", "cuda")
 PRINTED: Final = Messages(note=say, detail=say_detail)
@@ -88,9 +88,9 @@ def load_faces(
     `TABLES_OR_FOLDERS`, it takes that for granted. `rules` are those of an existing training run; by default the
     latest apply.
     """
-    from facechain.gan.data.datasets import open_dataset
-    from facechain.gan.data.identities import PeopleRule
-    from facechain.gan.data.reading_rules import LATEST_RULES
+    from facechain.gan.real_faces.datasets import open_dataset
+    from facechain.gan.real_faces.identities import PeopleRule
+    from facechain.gan.real_faces.reading_rules import LATEST_RULES
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
         faces = open_dataset(

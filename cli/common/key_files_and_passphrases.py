@@ -17,8 +17,8 @@ import click
 from facechain.cli.errors import UsageError, changed_command
 from facechain.client.base.hash_parsing import parse_hash
 from facechain.consensus.base.steps import Command, Step
+from facechain.node.base.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 from facechain.system.systemd import unit_of_credential
-from facechain.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 
 from .hexadecimal import read_hash
 from .output import say_detail, say_warning

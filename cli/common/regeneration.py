@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.consensus.audit.extract_provenance import Provenance
     from facechain.consensus.image_records import Record
-    from facechain.gan.faces.regenerate_image import ImageRegenerator, Regeneration
+    from facechain.gan.models.generators.regenerate_image import ImageRegenerator, Regeneration
     from facechain.media.pixels.pixel_hashing import Pixels
     from facechain.media.verdict.examine_image import AuditedImage
     from facechain.system.data_dir import DataDir
@@ -136,7 +136,7 @@ class _Generators:
 
     @cached_property
     def _regenerator(self) -> ImageRegenerator:
-        from facechain.gan.faces.regenerate_image import ImageRegenerator
+        from facechain.gan.models.generators.regenerate_image import ImageRegenerator
 
         return ImageRegenerator(
             generator=self._regeneration.generator,
@@ -147,7 +147,7 @@ class _Generators:
     def regenerate(
         self, provenance: Provenance, seed: bytes, record: Record, pixels: Pixels | None
     ) -> Regeneration:
-        from facechain.gan.faces.regenerate_image import OtherModelError, RegisteredImage
+        from facechain.gan.models.generators.regenerate_image import OtherModelError, RegisteredImage
 
         registered = RegisteredImage(
             pixel_hash=record.pixel_hash,
@@ -272,6 +272,6 @@ def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: Data
 def _parsed_seed(text: str | None) -> bytes | None:
     if text is None:
         return None
-    from facechain.gan.model.latents import parse_seed
+    from facechain.gan.models.latents import parse_seed
 
     return parse_seed(text)

@@ -102,7 +102,7 @@ def write_sheet(target: Path, registered: DemoBatch, files: Mapping[bytes, Path]
     import numpy as np
     from PIL import Image
 
-    from facechain.gan.faces.contact_sheets import RegisteredFace, contact_sheet
+    from facechain.gan.models.generators.contact_sheets import RegisteredFace, contact_sheet
 
     faces = []
     for record in registered.one_of_each_cluster():

@@ -9,8 +9,8 @@ from facechain.media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE, MEDOIDS_FI
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from facechain.gan.clusters.clustering import Clustering
-    from facechain.gan.clusters.share_comparison import ShareComparison
+    from facechain.gan.producing.clusters.clustering import Clustering
+    from facechain.gan.producing.clusters.share_comparison import ShareComparison
 
 SHARES_SHOWN: Final = 12
 
@@ -19,9 +19,9 @@ def clustering_result(
     result: Clustering, out: Path, digest: bytes, *, seed: bytes
 ) -> tuple[dict[str, object], list[str]]:
     """Return the figures of a new clustering, which was written to `out` and whose model has the hash `digest`."""
-    from facechain.gan.clusters.descriptions import describe_clusters
-    from facechain.gan.clusters.image_features import FaceFraming
-    from facechain.gan.clusters.quality import measure_quality
+    from facechain.gan.producing.clusters.descriptions import describe_clusters
+    from facechain.gan.producing.clusters.image_features import FaceFraming
+    from facechain.gan.producing.clusters.quality import measure_quality
 
     content: dict[str, object] = {
         "out": str(out),
@@ -50,7 +50,7 @@ def clustering_result(
 
 def comparison_result(comparison: ShareComparison, out: Path) -> tuple[dict[str, object], list[str]]:
     """Return how two sets share the same clusters. The text has only the clusters in which they differ most."""
-    from facechain.gan.clusters.files import SHARES_CHART, SHARES_FILE
+    from facechain.gan.producing.clusters.files import SHARES_CHART, SHARES_FILE
 
     earlier, rows, count = comparison.earlier, comparison.rows(), len(comparison.labels)
     difference, by_chance = comparison.difference, comparison.chance_difference

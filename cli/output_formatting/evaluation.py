@@ -8,8 +8,8 @@ from facechain.cli.common.output import columns, facts
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.gan.metrics.evaluate import Evaluation
-    from facechain.gan.metrics.results_and_intervals import MetricResult
+    from facechain.gan.measuring.metrics.evaluate import Evaluation
+    from facechain.gan.measuring.metrics.results_and_intervals import MetricResult
 
 _FULL_NAMES: Final = {
     "fid": "FID",
@@ -78,7 +78,7 @@ def _with_interval(measure: MetricResult) -> str:
 
 
 def _notes(result: Evaluation, named: list[MetricResult]) -> Iterator[tuple[str, str]]:
-    from facechain.gan.metrics.evaluate import GENERATED, TRAINING_FACES
+    from facechain.gan.measuring.metrics.evaluate import GENERATED, TRAINING_FACES
 
     if not named:
         return
@@ -106,7 +106,7 @@ def _notes(result: Evaluation, named: list[MetricResult]) -> Iterator[tuple[str,
 
 
 def _not_measured(result: Evaluation, named: list[MetricResult]) -> Iterator[tuple[str, str]]:
-    from facechain.gan.metrics.evaluate import NO_DISCRIMINATOR
+    from facechain.gan.measuring.metrics.evaluate import NO_DISCRIMINATOR
 
     if not named:
         yield "not measured", "distances, precision and recall, because of --no-distances"

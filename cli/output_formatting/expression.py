@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 from facechain.cli.common.output import columns, facts
 
 if TYPE_CHECKING:
-    from facechain.gan.expression.accuracy_metrics import Scores
-    from facechain.gan.expression.checkpoints import LoadedClassifier
-    from facechain.gan.expression.dataset import LabelledFaces
-    from facechain.gan.expression.distribution import Distribution
-    from facechain.gan.expression.training_run import ExpressionResult
+    from facechain.gan.models.expression.checkpoints import LoadedClassifier
+    from facechain.gan.models.expression.dataset import LabelledFaces
+    from facechain.gan.research.expression.accuracy_metrics import Scores
+    from facechain.gan.research.expression.distribution import Distribution
+    from facechain.gan.research.expression.training_run import ExpressionResult
 
 DIGITS = 4
 
@@ -32,7 +32,7 @@ def trained_classifier_lines(result: ExpressionResult) -> list[str]:
 
 def scores_content(scores: Scores, faces: LabelledFaces, loaded: LoadedClassifier) -> dict[str, Any]:
     """Return a classifier's evaluation as JSON, starting with the keys n, accuracy and macro_f1."""
-    from facechain.gan.expression.dataset import PREPARATION, SELECTION
+    from facechain.gan.models.expression.dataset import PREPARATION, SELECTION
 
     return {
         **headline(scores),
@@ -106,7 +106,7 @@ def distribution_content(found: Distribution, classifier: bytes, written: list[s
 
     `classifier` is the SHA-256 of the classifier's file. `written` lists the files that the command wrote.
     """
-    from facechain.gan.expression.distribution import NOTE
+    from facechain.gan.research.expression.distribution import NOTE
 
     return {
         "n": found.n,

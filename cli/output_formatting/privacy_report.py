@@ -8,8 +8,8 @@ from facechain.consensus.audit.privacy_claims import NOT_COVERED, UNNAMED
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.gan.privacy.attack_metrics import Attack, OperatingPoint
-    from facechain.gan.privacy.report import PrivacyReport
+    from facechain.gan.measuring.privacy.attack_metrics import Attack, OperatingPoint
+    from facechain.gan.measuring.privacy.report import PrivacyReport
 
 
 def privacy_lines(report: PrivacyReport, *, verbose: bool) -> list[str]:
@@ -69,7 +69,7 @@ def _findings(report: PrivacyReport) -> Iterator[tuple[str, str]]:
 
 
 def _caveats(report: PrivacyReport) -> Iterator[str]:
-    from facechain.gan.filtering.release_filter import NOT_MEASURED
+    from facechain.gan.producing.filtering.release_filter import NOT_MEASURED
 
     yield (
         "with this many generated images, a generator that only copies its training images may get an AUC as low as "

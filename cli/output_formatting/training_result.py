@@ -43,7 +43,7 @@ def _privacy_rows(guarantee: Mapping[str, object]) -> Iterator[tuple[str, object
 
 def _distance_rows(distances: Mapping[str, object]) -> Iterator[tuple[str, object]]:
     if distances:
-        from facechain.gan.metrics.frechet import METRIC
+        from facechain.gan.measuring.metrics.frechet import METRIC
 
         compared = f"{METRIC}, {distances['evaluated_images']} faces each"
         baseline = distances[f"{METRIC}_training_faces"]

@@ -72,11 +72,11 @@ def ablation(
     seeds. It also clusters the first variant's faces in three feature spaces. A difference smaller than the
     spread between seeds is not evidence of an effect.
     """
-    from facechain.gan import ablation as study
-    from facechain.gan.device import open_device
-    from facechain.gan.metrics.extractors import open_network
-    from facechain.gan.model.checkpoints import GENERATOR_FILE
-    from facechain.gan.model.presets import find_preset
+    from facechain.gan.base.device import open_device
+    from facechain.gan.measuring.metrics.extractors import open_network
+    from facechain.gan.models.checkpoints import GENERATOR_FILE
+    from facechain.gan.models.presets import find_preset
+    from facechain.gan.research import ablation as study
 
     config = find_preset(preset)
     options = study.AblationOptions(

@@ -17,8 +17,8 @@ from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.clusters import clustering_result, comparison_result
 
 if TYPE_CHECKING:
-    from facechain.gan.clusters.clustering import ClusteringOptions
-    from facechain.gan.clusters.stored_images import StoredImages
+    from facechain.gan.producing.clusters.clustering import ClusteringOptions
+    from facechain.gan.producing.clusters.stored_images import StoredImages
 
 _FOR_NEW_CLUSTERS = (
     *("clusters", "cluster_by", "components", "umap"),
@@ -83,12 +83,17 @@ def cluster(
 
     With --from, no new clusters are formed. Each image goes to the nearest of the earlier centroids.
     """
-    from facechain.gan.clusters.files import label_sheets, shown_images, write_clustering, write_umap
-    from facechain.gan.clusters.stage_record import clustering_record, stages_before_clustering
-    from facechain.gan.faces.copy_details import is_framed_as_portrait
-    from facechain.gan.model.latents import parse_seed
-    from facechain.gan.provenance_records import extend, write_stages
-    from facechain.gan.result_folders import check_result_folder
+    from facechain.gan.base.provenance_records import extend, write_stages
+    from facechain.gan.base.result_folders import check_result_folder
+    from facechain.gan.models.generators.copy_details import is_framed_as_portrait
+    from facechain.gan.models.latents import parse_seed
+    from facechain.gan.producing.clusters.files import (
+        label_sheets,
+        shown_images,
+        write_clustering,
+        write_umap,
+    )
+    from facechain.gan.producing.clusters.stage_record import clustering_record, stages_before_clustering
 
     check_result_folder(out)
     if earlier is not None:
@@ -117,8 +122,8 @@ def cluster(
 
 def _sort_into(folder: Path, images: Path, out: Path, options: ClusteringOptions, *, as_json: bool) -> None:
     """Sort `images` into the clusters that are saved in `folder`, and print how the two sets differ."""
-    from facechain.gan.clusters.earlier_clusters import EarlierClusters
-    from facechain.gan.clusters.share_comparison import check_comparison_folder, compare_shares
+    from facechain.gan.producing.clusters.earlier_clusters import EarlierClusters
+    from facechain.gan.producing.clusters.share_comparison import check_comparison_folder, compare_shares
 
     context = click.get_current_context()
     for name in _FOR_NEW_CLUSTERS:
@@ -141,7 +146,7 @@ def _sort_into(folder: Path, images: Path, out: Path, options: ClusteringOptions
 
 
 def _open_images(images: Path) -> StoredImages:
-    from facechain.gan.clusters.stored_images import open_stored_images
+    from facechain.gan.producing.clusters.stored_images import open_stored_images
 
     with progress_bar(None, "decode") as advance:
         stored = open_stored_images(images, advance=advance)

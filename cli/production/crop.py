@@ -13,7 +13,7 @@ from facechain.cli.common.progress import bars
 from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from facechain.gan.cropping.crop_photographs import CropReport
+    from facechain.gan.real_faces.cropping.crop_photographs import CropReport
 
 
 @click.command(
@@ -70,8 +70,8 @@ def crop(
 
     Run the command again to continue after an interruption, or to add new photographs.
     """
-    from facechain.gan.cropping.crop_photographs import crop_photographs
-    from facechain.gan.cropping.face_crops import CropOptions
+    from facechain.gan.real_faces.cropping.crop_photographs import crop_photographs
+    from facechain.gan.real_faces.cropping.face_crops import CropOptions
     from facechain.media.anonymization import open_detector
 
     options = CropOptions(size=size, min_face=min_face, min_sharpness=min_sharpness)
@@ -89,7 +89,7 @@ def crop(
 
 
 def _print(report: CropReport, *, as_json: bool) -> None:
-    from facechain.gan.data.identities import normalise_name
+    from facechain.gan.real_faces.identities import normalise_name
 
     named = [normalise_name(who) for who in report.people.values() if who]
     dropped = dict(sorted(report.dropped.items()))

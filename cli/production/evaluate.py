@@ -36,11 +36,11 @@ from facechain.consensus.base.steps import Step
 from .next_steps import RunSteps, run_of, say_next
 
 if TYPE_CHECKING:
-    from facechain.gan.data.datasets import FaceSet
-    from facechain.gan.device import Device
-    from facechain.gan.faces.generation import AnyGenerator
-    from facechain.gan.metrics.evaluate import Evaluation, EvaluationOptions
-    from facechain.gan.metrics.extractors import FeatureNetwork
+    from facechain.gan.base.device import Device
+    from facechain.gan.measuring.metrics.evaluate import Evaluation, EvaluationOptions
+    from facechain.gan.measuring.metrics.extractors import FeatureNetwork
+    from facechain.gan.models.generators.generation import AnyGenerator
+    from facechain.gan.real_faces.datasets import FaceSet
 
 NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2", "inception-torchvision")
 
@@ -173,10 +173,10 @@ def evaluate(
     real training faces. With --verbose, it also shows pixel statistics, speed and, if the run folder has the training
     state, the discriminator's accuracy.
     """
-    from facechain.gan.device import open_device
-    from facechain.gan.metrics.evaluate import EvaluationOptions
-    from facechain.gan.metrics.extractors import open_network
-    from facechain.gan.metrics.merge_evaluations import read_earlier
+    from facechain.gan.base.device import open_device
+    from facechain.gan.measuring.metrics.evaluate import EvaluationOptions
+    from facechain.gan.measuring.metrics.extractors import open_network
+    from facechain.gan.measuring.metrics.merge_evaluations import read_earlier
 
     if images is not None:
         _check_options_for_images(has_generator=generator is not None, beside=beside, out=out)
@@ -224,12 +224,16 @@ class _Request:
 
 
 def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str, Any] | None) -> None:
-    from facechain.gan.faces.load_generator import open_any_generator, rules_of_generator
-    from facechain.gan.faces.measurements import open_measurement_folder, with_measurements
-    from facechain.gan.faces.training_framing import framed_as_in_training
-    from facechain.gan.metrics import evaluate as evaluation
-    from facechain.gan.metrics.merge_evaluations import check_out_folder, is_registered_from, join_earlier
-    from facechain.gan.provenance_records import extend, write_stages
+    from facechain.gan.base.provenance_records import extend, write_stages
+    from facechain.gan.measuring.metrics import evaluate as evaluation
+    from facechain.gan.measuring.metrics.merge_evaluations import (
+        check_out_folder,
+        is_registered_from,
+        join_earlier,
+    )
+    from facechain.gan.models.generators.load_generator import open_any_generator, rules_of_generator
+    from facechain.gan.models.generators.measurements import open_measurement_folder, with_measurements
+    from facechain.gan.models.generators.training_framing import framed_as_in_training
     from facechain.gan.training.collapse import Distinctness
     from facechain.gan.training.run_verdict import FEW_FACES
     from facechain.media.dataset.layout import STAGE_FILE
@@ -270,8 +274,8 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
 
 def _registration(source: str | Path, loaded: AnyGenerator, out: Path | None) -> str:
     """Say whether an evaluation in `out` will be registered, and if not, how to get one that is."""
-    from facechain.gan.faces.load_generator import file_format
-    from facechain.gan.metrics.merge_evaluations import is_registered_from
+    from facechain.gan.measuring.metrics.merge_evaluations import is_registered_from
+    from facechain.gan.models.generators.load_generator import file_format
     from facechain.gan.training.training_data import TrainingData
     from facechain.media.built_in_generators import built_in_generator
 
@@ -296,10 +300,10 @@ def _registration(source: str | Path, loaded: AnyGenerator, out: Path | None) ->
 
 def _say_next_step(source: str | Path, loaded: AnyGenerator, faces: FaceSet, request: _Request) -> None:
     from facechain.consensus.enums_and_permissions import StageType
-    from facechain.gan.faces.load_generator import BUILT_IN, records_of
-    from facechain.gan.faces.measurements import with_measurements
-    from facechain.gan.provenance_records import find_label
-    from facechain.gan.report.run_commands import RunCommands, unused_path
+    from facechain.gan.base.provenance_records import find_label
+    from facechain.gan.measuring.run_commands import RunCommands, unused_path
+    from facechain.gan.models.generators.load_generator import BUILT_IN, records_of
+    from facechain.gan.models.generators.measurements import with_measurements
     from facechain.gan.training.training_data import TrainingData
 
     known, run = TrainingData.of(loaded), run_of(loaded)
@@ -323,7 +327,7 @@ def _say_next_step(source: str | Path, loaded: AnyGenerator, faces: FaceSet, req
 
 
 def _check_options_for_images(*, has_generator: bool, beside: Path | None, out: Path | None) -> None:
-    from facechain.gan.metrics.evaluate_images import check_unregistered_folder
+    from facechain.gan.measuring.metrics.evaluate_images import check_unregistered_folder
 
     if has_generator:
         raise UsageError("--images and --generator cannot be used together", advice="use only one of them")
@@ -337,10 +341,10 @@ def _check_options_for_images(*, has_generator: bool, beside: Path | None, out: 
 
 
 def _evaluate_images(images: Path, request: _Request) -> None:
-    from facechain.gan.data.framing_check import framing_difference
-    from facechain.gan.metrics.evaluate import REPORT_FILE, warning_of_framing, write_evaluation
-    from facechain.gan.metrics.evaluate_images import ImageSample, evaluate_images
-    from facechain.gan.report.run_commands import command, unused_path
+    from facechain.gan.measuring.metrics.evaluate import REPORT_FILE, warning_of_framing, write_evaluation
+    from facechain.gan.measuring.metrics.evaluate_images import ImageSample, evaluate_images
+    from facechain.gan.measuring.run_commands import command, unused_path
+    from facechain.gan.real_faces.framing_check import framing_difference
 
     options = request.options
     with progress_bar(None, "decode") as advance:
@@ -398,7 +402,7 @@ def _held_out_share(
     loaded: AnyGenerator, faces: FaceSet, share: float, earlier: dict[str, Any] | None
 ) -> float:
     """Return the share of people to compare with, and warn if it is not the one that the user typed."""
-    from facechain.gan.metrics.merge_evaluations import earlier_share
+    from facechain.gan.measuring.metrics.merge_evaluations import earlier_share
     from facechain.gan.training.training_data import TrainingData
 
     asked = None if is_default("holdout_share") else share

@@ -34,13 +34,13 @@ from facechain.consensus.base.steps import Command, Step
 from .training_advice import advising_to_resume, auto_resume_option, checkpoint_interval
 
 if TYPE_CHECKING:
-    from facechain.gan.data.reading_rules import ReadingRules
-    from facechain.gan.expression.checkpoints import LoadedClassifier
-    from facechain.gan.expression.config import ExpressionConfig
-    from facechain.gan.expression.dataset import LabelledFaces
-    from facechain.gan.expression.inference import Probabilities
-    from facechain.gan.expression.predictions_file import ExpressionTable
-    from facechain.gan.expression.training_run import ExpressionResult, ExpressionRun
+    from facechain.gan.models.expression.checkpoints import LoadedClassifier
+    from facechain.gan.models.expression.config import ExpressionConfig
+    from facechain.gan.models.expression.dataset import LabelledFaces
+    from facechain.gan.models.expression.inference import Probabilities
+    from facechain.gan.models.expression.predictions_file import ExpressionTable
+    from facechain.gan.real_faces.reading_rules import ReadingRules
+    from facechain.gan.research.expression.training_run import ExpressionResult, ExpressionRun
 
 PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
 
@@ -152,14 +152,14 @@ def train(
         preset, seed=seed, total_images=images, decay_share=decay_share, learning_rate=learning_rate
     )
     if dry_run:
-        from facechain.gan.expression.config import to_json
+        from facechain.gan.models.expression.config import to_json
 
         click.echo(to_json(config))
         return ExitCode.OK
-    from facechain.gan.data.reading_rules import rules_to_train
-    from facechain.gan.device import open_device
-    from facechain.gan.expression.checkpoints import EXPRESSION_FILE
-    from facechain.gan.expression.training_run import ExpressionRun
+    from facechain.gan.base.device import open_device
+    from facechain.gan.models.expression.checkpoints import EXPRESSION_FILE
+    from facechain.gan.real_faces.reading_rules import rules_to_train
+    from facechain.gan.research.expression.training_run import ExpressionRun
     from facechain.gan.training.auto_resume import has_run_to_resume
     from facechain.gan.training.run_lock import lock_run_folder
 
@@ -205,7 +205,7 @@ def _resolve(preset: str, *, seed: int, **given: float | None) -> ExpressionConf
     `seed` always replaces the preset's seed. Each value in `given` replaces the setting of that name, unless
     it is None.
     """
-    from facechain.gan.expression.config import find_preset
+    from facechain.gan.models.expression.config import find_preset
 
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     return dataclasses.replace(find_preset(preset), seed=seed, **changes)
@@ -233,7 +233,7 @@ def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool
     CLASSIFIERS are files or run folders, trained on the same data. Networks from different presets complement
     each other best. The combined classifier takes as long to run as all of them together.
     """
-    from facechain.gan.expression.ensemble import join_classifiers
+    from facechain.gan.research.expression.ensemble import join_classifiers
 
     joined = join_classifiers(classifiers, out, small=small)
     networks = len(joined.module.members)
@@ -276,9 +276,9 @@ def evaluate(
     confusion matrix. With --json, the result is a single line. Folders of synthetic faces are rejected,
     because they have no true labels.
     """
-    from facechain.gan.data.reading_rules import recorded_rules
-    from facechain.gan.expression.accuracy_metrics import only_answer, score
-    from facechain.gan.expression.inference_inputs import is_produced
+    from facechain.gan.models.expression.inference_inputs import is_produced
+    from facechain.gan.real_faces.reading_rules import recorded_rules
+    from facechain.gan.research.expression.accuracy_metrics import only_answer, score
 
     if data.exists() and is_produced(data):
         raise UsageError(
@@ -309,8 +309,8 @@ def _without_copies(
 
     Returns {} if no evaluated image is a copy, if all are, or if training images were evaluated too.
     """
-    from facechain.gan.expression.accuracy_metrics import score
-    from facechain.gan.expression.dataset import TRAINING
+    from facechain.gan.models.expression.dataset import TRAINING
+    from facechain.gan.research.expression.accuracy_metrics import score
 
     fresh = ~chosen.copies_of(faces.of_usage(TRAINING))
     if fresh.all() or not fresh.any() or TRAINING in chosen.usages:
@@ -324,7 +324,7 @@ def emit_line(content: dict[str, Any]) -> None:
 
 
 def _choose(faces: LabelledFaces, usages: tuple[str, ...]) -> LabelledFaces:
-    from facechain.gan.expression.labels import TRAINING, USAGES, usage_of
+    from facechain.gan.models.expression.labels import TRAINING, USAGES, usage_of
 
     counts = faces.usage_counts()
     wanted = tuple(map(usage_of, usages)) or tuple(name for name in counts if name != TRAINING)
@@ -376,9 +376,9 @@ def predict(
     IMAGES are image files, folders, zip archives or batch folders. Any labels are ignored. The command
     prints each class's share and confidence with 95% intervals.
     """
-    from facechain.gan.expression.annotate_batch_folder import check_matches_manifest
-    from facechain.gan.expression.inference_inputs import framing_warning, open_images
-    from facechain.gan.expression.predictions_file import make_table, write_table
+    from facechain.gan.models.expression.annotate_batch_folder import check_matches_manifest
+    from facechain.gan.models.expression.inference_inputs import framing_warning, open_images
+    from facechain.gan.models.expression.predictions_file import make_table, write_table
 
     target = _annotation_path(images) if annotate else None
     loaded = _open_classifier(classifier)
@@ -409,15 +409,15 @@ def show_table(*, table: Path, as_json: bool) -> None:
     PATH is a file from `predict`, or a batch folder whose expressions.jsonl covers exactly the images of that
     batch.
     """
-    from facechain.gan.expression.annotate_batch_folder import read_annotation
-    from facechain.gan.expression.predictions_file import read_table
+    from facechain.gan.models.expression.annotate_batch_folder import read_annotation
+    from facechain.gan.models.expression.predictions_file import read_table
 
     predictions = read_annotation(table) if table.is_dir() else read_table(table)
     _show_table(predictions, [], as_json=as_json)
 
 
 def _annotation_path(images: tuple[Path, ...]) -> Path:
-    from facechain.gan.expression.inference_inputs import is_batch
+    from facechain.gan.models.expression.inference_inputs import is_batch
     from facechain.media.dataset.layout import EXPRESSIONS_FILE
 
     if len(images) != 1 or not is_batch(images[0]):
@@ -426,7 +426,7 @@ def _annotation_path(images: tuple[Path, ...]) -> Path:
 
 
 def _show_table(table: ExpressionTable, written: list[str], *, as_json: bool) -> None:
-    from facechain.gan.expression.distribution import distribution
+    from facechain.gan.research.expression.distribution import distribution
 
     summary = distribution(table.probabilities())
     content = distribution_content(summary, table.classifier, written)
@@ -434,7 +434,7 @@ def _show_table(table: ExpressionTable, written: list[str], *, as_json: bool) ->
 
 
 def _open_classifier(path: Path | None) -> LoadedClassifier:
-    from facechain.gan.expression.checkpoints import load_classifier
+    from facechain.gan.models.expression.checkpoints import load_classifier
 
     return load_classifier(path)
 
@@ -442,8 +442,8 @@ def _open_classifier(path: Path | None) -> LoadedClassifier:
 def _load(
     path: Path, resolution: int, *, rules: ReadingRules | None, for_training: bool = False
 ) -> LabelledFaces:
-    from facechain.gan.data.reading_rules import LATEST_RULES
-    from facechain.gan.expression.dataset import open_faces, with_selection
+    from facechain.gan.models.expression.dataset import open_faces, with_selection
+    from facechain.gan.real_faces.reading_rules import LATEST_RULES
 
     with progress_bar(None, "decode") as advance:
         faces = open_faces(
@@ -456,8 +456,8 @@ def _load(
 
 
 def _predict(loaded: LoadedClassifier, faces: LabelledFaces, device: str) -> Probabilities:
-    from facechain.gan.device import open_device
-    from facechain.gan.expression.inference import predict as probabilities_of
+    from facechain.gan.base.device import open_device
+    from facechain.gan.models.expression.inference import predict as probabilities_of
 
     with progress_bar(len(faces), "predict") as advance:
         return probabilities_of(

@@ -12,7 +12,7 @@ from facechain.cli.common.output import emit_report, facts
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.display import counted
-from facechain.gan.generator_choice import GeneratorChoice, batch_seed
+from facechain.gan.producing.generator_choice import GeneratorChoice, batch_seed
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 _NOT_REGISTERED: Final = (
@@ -71,9 +71,9 @@ def generate(
     with --seed can be repeated in the same folder. The faces are not filtered, so use `produce` for images
     that you will publish.
     """
-    from facechain.gan.batch.generate_folder import generate_folder
-    from facechain.gan.faces.generation import Renderer
-    from facechain.gan.model.latents import looks_random
+    from facechain.gan.models.generators.generation import Renderer
+    from facechain.gan.models.latents import looks_random
+    from facechain.gan.producing.generate_folder import generate_folder
 
     value = batch_seed(seed)
     loaded, stages = choice.open()

@@ -13,11 +13,11 @@ from facechain.cli.terminal_text import next_lines
 from facechain.consensus.base.steps import Step
 
 if TYPE_CHECKING:
-    from facechain.gan.data.datasets import FaceSet
-    from facechain.gan.data.identities import PeopleRule
-    from facechain.gan.faces.generation import AnyGenerator
-    from facechain.gan.report.possible_steps import PossibleSteps
-    from facechain.gan.report.run_commands import RunCommands
+    from facechain.gan.measuring.possible_steps import PossibleSteps
+    from facechain.gan.measuring.run_commands import RunCommands
+    from facechain.gan.models.generators.generation import AnyGenerator
+    from facechain.gan.real_faces.datasets import FaceSet
+    from facechain.gan.real_faces.identities import PeopleRule
 
 
 def say_next(step: str) -> None:
@@ -37,7 +37,7 @@ class RunSteps:
     def of(
         cls, commands: RunCommands, faces: FaceSet, *, people: PeopleRule, holdout_share: float
     ) -> RunSteps:
-        from facechain.gan.report.possible_steps import PossibleSteps
+        from facechain.gan.measuring.possible_steps import PossibleSteps
 
         run = commands.generator if isinstance(commands.generator, Path) else None
         possible = PossibleSteps.of(faces, people=people, holdout_share=holdout_share, run=run)
@@ -62,7 +62,7 @@ class RunSteps:
         )
 
     def batch(self) -> Step:
-        from facechain.gan.report.run_commands import unused_path
+        from facechain.gan.measuring.run_commands import unused_path
 
         produce = self.commands.produce(unused_path(self.commands.sibling("-batch")))
         if self.commands.is_private:
@@ -72,7 +72,7 @@ class RunSteps:
 
 def run_of(loaded: AnyGenerator) -> Path | None:
     """Return the folder by which later commands find a trained generator, or None if it is built in or a loose file."""
-    from facechain.gan.faces.load_generator import find_generator, run_folder
+    from facechain.gan.models.generators.load_generator import find_generator, run_folder
     from facechain.media.built_in_generators import built_in_generator
 
     folder = loaded.path.parent
@@ -94,14 +94,14 @@ def _submission_options() -> list[str]:
 
 def say_after_batch(batch: Path, loaded: AnyGenerator | None) -> None:
     """Print what follows `produce --no-submit`: a report if the generator `loaded` can have one, or else `submit`."""
-    from facechain.gan.faces.onnx_generator import OnnxGenerator
-    from facechain.gan.report.run_commands import RunCommands, command, unused_path
+    from facechain.gan.measuring.run_commands import RunCommands, command, unused_path
+    from facechain.gan.models.generators.onnx_generator import OnnxGenerator
 
     submit = Step("to register the batch, run ", command("submit", "--batch", batch, *_submission_options()))
     if loaded is None or isinstance(loaded, OnnxGenerator) or (run := run_of(loaded)) is None:
         say_next(submit)
         return
-    from facechain.gan.metrics.merge_evaluations import evaluation_folder  # loads PyTorch
+    from facechain.gan.measuring.metrics.merge_evaluations import evaluation_folder  # loads PyTorch
 
     commands = RunCommands(generator=run)
     evaluation = (

@@ -20,8 +20,8 @@ from facechain.consensus.base.steps import Step
 from .next_steps import say_next
 
 if TYPE_CHECKING:
-    from facechain.gan.data.datasets import Pixels
-    from facechain.gan.report.mining_benchmark import MinedBlocks
+    from facechain.gan.real_faces.datasets import Pixels
+    from facechain.gan.research.report.mining_benchmark import MinedBlocks
 
 DEFAULT_OUT = Path("report.html")
 DEFAULT_WATTS = 100.0
@@ -91,9 +91,9 @@ def report(
     and the page then leaves out the parts that need a training run. The result is one self-contained HTML file.
     For anything that was not measured, the page shows the command that measures it.
     """
-    from facechain.gan.report.collect import Sources, find_subject, gather
-    from facechain.gan.report.missing_parts import first_command_of
-    from facechain.gan.report.page import render
+    from facechain.gan.research.report.collect import Sources, find_subject, gather
+    from facechain.gan.research.report.missing_parts import first_command_of
+    from facechain.gan.research.report.page import render
     from facechain.system.files.atomic_write import write_atomically
 
     run, batch = find_subject(run, batch)
@@ -129,8 +129,8 @@ def report(
 
 def _held_out_faces(run: Path, faces: Path) -> Pixels:
     """Return photographs of the people who were held out from training, each of a different person if possible."""
-    from facechain.gan.faces.load_generator import open_generator, rules_of_generator
-    from facechain.gan.report.held_out_faces import pick_held_out_faces
+    from facechain.gan.models.generators.load_generator import open_generator, rules_of_generator
+    from facechain.gan.research.report.held_out_faces import pick_held_out_faces
 
     return pick_held_out_faces(
         run, lambda side: load_faces(faces, side, rules=rules_of_generator(open_generator(run)[0]))
@@ -147,7 +147,7 @@ def mine_blocks(count: int) -> MinedBlocks:
     from facechain.consensus.block import HEADER_VERSION, Header
     from facechain.consensus.params import Params
     from facechain.consensus.proof_of_work import target_to_bits
-    from facechain.gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
+    from facechain.gan.research.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
 
     target = HEX ** (64 - PAPER_ZERO_DIGITS)
     previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()

@@ -29,7 +29,7 @@ from .produce_progress import announced_steps
 from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
-    from facechain.gan.model.config import TrainingConfig
+    from facechain.gan.models.config import TrainingConfig
     from facechain.system.data_dir import DataDir
 
 UNITS = ("image", "identity")
@@ -74,7 +74,7 @@ def with_privacy(
     `unit` says what is protected: one image, or all images of one person. Raises UsageError if `delta` or
     `unit` is given without `epsilon`.
     """
-    from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
+    from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
 
     if epsilon is None:
         if delta is not None or unit is not None:
@@ -229,11 +229,11 @@ def privacy_report(
             verbose=verbose,
         )
         return
-    from facechain.gan.device import open_device
-    from facechain.gan.faces.load_generator import rules_of_generator
-    from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
-    from facechain.gan.privacy.report import ReportOptions, data_of_run, report_on
-    from facechain.gan.report.run_commands import RunCommands
+    from facechain.gan.base.device import open_device
+    from facechain.gan.measuring.privacy.report import ReportOptions, data_of_run, report_on
+    from facechain.gan.measuring.run_commands import RunCommands
+    from facechain.gan.models.checkpoints import GENERATOR_FILE, load_generator
+    from facechain.gan.models.generators.load_generator import rules_of_generator
 
     about = data_of_run(run)
     loaded = load_generator(run / GENERATOR_FILE)

@@ -46,7 +46,7 @@ from .producer_node import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.gan.batch.producer import BatchProducer
+    from facechain.gan.producing.producer import BatchProducer
     from facechain.system.data_dir import DataDir
 
 
@@ -82,8 +82,8 @@ def produce(
     waits while the node is down or a disk or quota is full.
     """
     from facechain.client.submitting.likely_mistakes import few_faces_mistakes
-    from facechain.gan.batch.data_set import write_predecessor
-    from facechain.gan.batch.folder import cluster_sizes
+    from facechain.gan.producing.data_set import write_predecessor
+    from facechain.gan.producing.folder import cluster_sizes
 
     batch_options, receipt = options.batch, None
     out = _folder_of_title(batch_options.title) if out is None else out

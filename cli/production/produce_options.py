@@ -43,7 +43,7 @@ from facechain.cli.common.watermark_options import watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
-from facechain.gan.producer_options import (
+from facechain.gan.producing.producer_options import (
     DEFAULT_COUNT,
     FALSE_MATCH_RATE,
     HOLDOUT_SHARE,
@@ -63,8 +63,8 @@ if TYPE_CHECKING:
 
     from facechain.cli.common.certificate_options import MarkSigner
     from facechain.cli.common.watermark_options import WatermarkChoice
-    from facechain.gan.batch.source import BatchSource
-    from facechain.gan.producer_setup import ProducerSetup
+    from facechain.gan.producing.producer_setup import ProducerSetup
+    from facechain.gan.producing.source import BatchSource
     from facechain.media.marks.marker import Marker
     from facechain.media.watermark.interface import Watermarks
     from facechain.system.data_dir import DataDir
@@ -178,7 +178,7 @@ def _marker(
 
 def check_options(batch: SubmittedBatchOptions, *, submit: bool, key: str | None, data_dir: DataDir) -> None:
     """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
-    from facechain.gan.provenance_records import is_statement_id
+    from facechain.gan.base.provenance_records import is_statement_id
 
     if submit and key is not None:
         ledger_key_info(data_dir, key)

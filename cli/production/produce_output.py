@@ -12,8 +12,8 @@ from facechain.media.dataset.layout import CLUSTERING_FOLDER, MEDOIDS_FILE
 
 if TYPE_CHECKING:
     from facechain.client.submitting.receipts import SubmissionReceipt
-    from facechain.gan.batch.produce import ProducedBatch
-    from facechain.gan.batch.producer import BatchProducer
+    from facechain.gan.producing.produce import ProducedBatch
+    from facechain.gan.producing.producer import BatchProducer
 
 
 def print_warnings(producer: BatchProducer, out: Path) -> list[str]:

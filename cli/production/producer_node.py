@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.request import SubmitRequest
     from facechain.client.submitting.unattended import UnattendedSubmitter
-    from facechain.gan.batch.description import BatchDescription
-    from facechain.gan.batch.producer import BatchProducer
-    from facechain.gan.batch.rounds import Round
+    from facechain.gan.producing.description import BatchDescription
+    from facechain.gan.producing.producer import BatchProducer
+    from facechain.gan.producing.rounds import Round
 
 EVERY_DAYS_MAX: Final = 366
 
@@ -82,20 +82,20 @@ class Schedule:
 
     def stopped_generator(self, out: Path) -> str | None:
         """Return the hash of the generator of the stopped run that this command continues, if there is one."""
-        from facechain.gan.batch.rounds import RoundsFolder
-        from facechain.gan.batch.unfinished_run import stopped_generator
+        from facechain.gan.producing.rounds import RoundsFolder
+        from facechain.gan.producing.unfinished_run import stopped_generator
 
         return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
 
     def store_url(self, given: str | None) -> str | None:
         """Return where the images are stored if `--store` is `given`."""
-        from facechain.gan.batch.rounds import rounds_store_url
+        from facechain.gan.producing.rounds import rounds_store_url
 
         return rounds_store_url(given) if self.repeats and given else given
 
     def check_without_upload(self, description: BatchDescription, *, is_encrypted: bool) -> None:
         """Refuse `--no-objects` if `--keep` would then delete the only copy of batches that others are to get."""
-        from facechain.gan.batch.only_copy import loss_of_planned
+        from facechain.gan.producing.only_copy import loss_of_planned
 
         if self.keep is not None and is_encrypted:
             raise UsageError(
@@ -158,7 +158,7 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
     """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
     from facechain.client.batch.provenance_stages import read_stage_list
     from facechain.client.submitting.checks.withdrawn_models import check_planned_model
-    from facechain.gan.provenance_records import find_label
+    from facechain.gan.base.provenance_records import find_label
 
     records, statement = producer.source.stages, producer.description.options.model_statement
     stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
@@ -215,8 +215,8 @@ def run_rounds(
     """Make batches in `out` until the schedule ends, and print a line for each."""
     from facechain.client.submitting.upkeep.deletion import FolderGuard
     from facechain.client.submitting.upkeep.pruning import OutboxPruner
-    from facechain.gan.batch.only_copy import read_contents
-    from facechain.gan.batch.rounds import ProducerNode, RoundsFolder
+    from facechain.gan.producing.only_copy import read_contents
+    from facechain.gan.producing.rounds import ProducerNode, RoundsFolder
 
     settings = replace(
         producer.settings,

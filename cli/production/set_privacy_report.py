@@ -13,15 +13,15 @@ from .next_steps import say_next
 from .produce_progress import moving_bars
 
 if TYPE_CHECKING:
-    from facechain.gan.privacy.set_people import Separation
-    from facechain.gan.privacy.set_report import PeopleReport, SetReport
-    from facechain.gan.recognition.real_people import Share
+    from facechain.gan.measuring.privacy.set_people import Separation
+    from facechain.gan.measuring.privacy.set_report import PeopleReport, SetReport
+    from facechain.gan.models.recognition.real_people import Share
     from facechain.system.data_dir import DataDir
 
 
 def default_sheet(data_dir: DataDir, images: Path) -> Path:
     """Return a place in the data directory for the sheet of the set `images`. Each set has its own."""
-    from facechain.gan.privacy.pair_sheet import FOLDER
+    from facechain.gan.measuring.privacy.pair_sheet import FOLDER
 
     place = hashlib.sha256(os.fsencode(images.resolve())).hexdigest()[:12]
     return data_dir.root / FOLDER / f"closest-pairs-{place}.png"
@@ -40,8 +40,8 @@ def check_set(
     verbose: bool = False,
 ) -> None:
     """Compare the set `images` with the real faces `data`, and print the report."""
-    from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
-    from facechain.gan.report.run_commands import command
+    from facechain.gan.measuring.privacy.set_report import open_comparison, open_set, report_on_set
+    from facechain.gan.measuring.run_commands import command
 
     folder = open_set(images, data, sheet, folders_are_people=folders_are_people)
     for remark in folder.statistics.remarks:
@@ -122,7 +122,7 @@ def _verdict(report: SetReport) -> str:
 
 
 def _people_lines(people: PeopleReport) -> list[str]:
-    from facechain.gan.recognition.real_people import VERIFICATION_RATE
+    from facechain.gan.models.recognition.real_people import VERIFICATION_RATE
 
     def row(name: str, group: Separation) -> tuple[str, ...]:
         return name, f"{group.people:,}", _share(group.same_person), _share(group.different_people)

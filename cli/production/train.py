@@ -52,9 +52,9 @@ from .training_advice import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from facechain.gan.data.datasets import FaceSet
-    from facechain.gan.device import Device
-    from facechain.gan.model.config import TrainingConfig
+    from facechain.gan.base.device import Device
+    from facechain.gan.models.config import TrainingConfig
+    from facechain.gan.real_faces.datasets import FaceSet
     from facechain.gan.training.distributed import ProcessGroup
     from facechain.gan.training.loop import Tick
     from facechain.gan.training.resumed_settings import ResumedSettings
@@ -108,8 +108,8 @@ class _RecipeOptions:
     dp_unit: str | None
 
     def config(self) -> TrainingConfig:
-        from facechain.gan.data.identities import PeopleRule
-        from facechain.gan.model.presets import find_preset
+        from facechain.gan.models.presets import find_preset
+        from facechain.gan.real_faces.identities import PeopleRule
 
         chosen = dataclasses.replace(find_preset(self.preset), seed=self.seed)
         if self.folders_are_people:
@@ -120,7 +120,7 @@ class _RecipeOptions:
 
     def changed_config(self, weights: StartingWeights | None, assignments: tuple[str, ...]) -> TrainingConfig:
         """Return `config` for these starting weights, with the assignments of `--set`."""
-        from facechain.gan.model.config import override
+        from facechain.gan.models.config import override
 
         return override(self.config() if weights is None else weights.of(self.config()), assignments)
 
@@ -256,7 +256,7 @@ def train(
     code 130. Use --resume to continue; on a CPU, the result is exactly the same as without the interruption. To use
     several GPUs, start training with `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
-    from facechain.gan.data.data_name import DataName
+    from facechain.gan.real_faces.data_name import DataName
     from facechain.gan.training.auto_resume import has_run_to_resume
     from facechain.gan.training.distributed import ALONE
     from facechain.gan.training.resumed_settings import read_resumed_settings
@@ -311,8 +311,8 @@ def train(
 
 def _device_for_dry_run(name: str) -> str:
     """Return the device for the checks of a dry run. A missing GPU is no error, since the run may be meant for another machine."""
-    from facechain.gan.device import DeviceError, select_gpu
-    from facechain.gan.errors import ConfigError
+    from facechain.gan.base.device import DeviceError, select_gpu
+    from facechain.gan.base.errors import ConfigError
 
     if name != "cuda":
         return name
@@ -340,11 +340,11 @@ def _rehearse(
 
     For a new portrait generator, the faces are only read and counted, because labelling them takes minutes.
     """
-    from facechain.gan.data.datasets import split_by_identity
-    from facechain.gan.metrics.record_run_quality import evaluated_count
-    from facechain.gan.model.checkpoints import copy_to_resume, state_to_resume
-    from facechain.gan.model.config import Family
-    from facechain.gan.privacy.dataset_warnings_before_training import data_warnings
+    from facechain.gan.measuring.metrics.record_run_quality import evaluated_count
+    from facechain.gan.measuring.privacy.dataset_warnings_before_training import data_warnings
+    from facechain.gan.models.checkpoints import copy_to_resume, state_to_resume
+    from facechain.gan.models.config import Family
+    from facechain.gan.real_faces.datasets import split_by_identity
     from facechain.gan.training.distributed import ALONE
 
     config = options.config
@@ -376,8 +376,8 @@ def _open_run(
     compiled: bool,
 ) -> tuple[TrainingRun, FaceSet]:
     """Load the faces, and open a new or resumed run on them."""
-    from facechain.gan.data.reading_rules import rules_to_train
-    from facechain.gan.device import open_device
+    from facechain.gan.base.device import open_device
+    from facechain.gan.real_faces.reading_rules import rules_to_train
 
     config, out, data = options.config, options.out, options.data
     if not resume:
@@ -407,15 +407,15 @@ def _run_maker(
     resume: bool,
 ) -> Callable[..., TrainingRun]:
     """Return the constructor of the run that `config` needs. A portrait generator's faces are labelled first."""
-    from facechain.gan.model.checkpoints import state_to_resume
-    from facechain.gan.model.config import Family
+    from facechain.gan.models.checkpoints import state_to_resume
+    from facechain.gan.models.config import Family
     from facechain.gan.training.train_generator import TrainingRun
 
     options = {"config": config, "faces": faces, "device": device, "group": group, "resume": resume}
     if config.generator.family is not Family.PORTRAIT:
         return partial(TrainingRun, out, **options)  # type: ignore[arg-type]
-    from facechain.gan.model.vision_transformer import weights_file
-    from facechain.gan.portrait_training.run import PortraitRun, open_labels
+    from facechain.gan.models.vision_transformer import weights_file
+    from facechain.gan.research.portrait_training.run import PortraitRun, open_labels
     from facechain.media.anonymization import open_detector
 
     state_to_resume(out, resume=resume)  # a wrong --out is reported before minutes of labelling
@@ -495,7 +495,7 @@ def _finish(
 
 def _say_verdict(verdict: RunVerdict, advice: TrainingAdvice, run: TrainingRun, faces: FaceSet) -> None:
     """Print the verdict on a finished training run, and the commands that the user can run next."""
-    from facechain.gan.report.run_commands import RunCommands
+    from facechain.gan.measuring.run_commands import RunCommands
     from facechain.gan.training.run_verdict import FEW_FACES
 
     (say if verdict.is_varied else say_warning)(verdict.describe_variety())
@@ -565,9 +565,9 @@ def _check_weights(
 
 def _print_plan(config: TrainingConfig) -> None:
     """Print the routine notes on a configuration on stderr, and then the configuration and its cost as JSON."""
-    from facechain.gan.model.config import to_json
-    from facechain.gan.model.presets import deviations, slow_start_notice
-    from facechain.gan.model.training_cost_estimate import training_cost
+    from facechain.gan.models.config import to_json
+    from facechain.gan.models.presets import deviations, slow_start_notice
+    from facechain.gan.models.training_cost_estimate import training_cost
 
     for line in deviations(config.preset):
         say(f"deviation from the paper: {line}")
@@ -578,8 +578,8 @@ def _print_plan(config: TrainingConfig) -> None:
 
 def _announce(run: TrainingRun) -> None:
     """Describe the run on stderr before it starts."""
-    from facechain.gan.model.networks import parameter_count
-    from facechain.gan.model.presets import deviations, slow_start_notice
+    from facechain.gan.models.networks import parameter_count
+    from facechain.gan.models.presets import deviations, slow_start_notice
 
     trainer, preset = run.trainer, run.config.preset
     say(
@@ -602,8 +602,8 @@ def _announce(run: TrainingRun) -> None:
 
 def _warn_of_data(run: TrainingRun, faces: FaceSet) -> tuple[str, ...]:
     """Print the notes and warnings about a run's data set, and return the warnings."""
-    from facechain.gan.model.config import Family
-    from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
+    from facechain.gan.measuring.privacy.dataset_warnings_before_training import data_warnings, later_steps
+    from facechain.gan.models.config import Family
 
     if run.training_images < run.config.batch:
         say(
@@ -657,7 +657,7 @@ def _progress_line(run: TrainingRun, tick: Tick) -> str:
 
 def _check_evaluation(run: TrainingRun, count: int) -> None:
     """Refuse an evaluation that could not be made after the training, and say if it will have fewer faces."""
-    from facechain.gan.metrics.record_run_quality import evaluated_count
+    from facechain.gan.measuring.metrics.record_run_quality import evaluated_count
 
     possible = count and evaluated_count(count, training=run.training_images, held_out=run.heldout_images)
     if possible < count and run.group.leads:
@@ -669,7 +669,7 @@ def _check_evaluation(run: TrainingRun, count: int) -> None:
 
 def _evaluate(run: TrainingRun, count: int, stopped: Callable[[], bool]) -> dict[str, object] | None:
     """Evaluate the trained generator. Return None if a signal stops that, which leaves the run as it was."""
-    from facechain.gan.metrics.record_run_quality import assess_run
+    from facechain.gan.measuring.metrics.record_run_quality import assess_run
 
     def on_images(amount: int) -> None:
         if stopped():

@@ -88,7 +88,7 @@ def train_anonymizer(
     The default run takes about three and a half hours on one core and requires the 'onnx' extra. A checkpoint
     is written every 500 steps, and samples.png shows the progress.
     """
-    from facechain.gan.anonymizer_training import train_and_export
+    from facechain.gan.research.anonymizer_training import train_and_export
     from facechain.media.anonymization import open_detector
 
     total = probe_steps + steps + (enlarger_steps or steps)

@@ -19,7 +19,7 @@ from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.gan.model.config import TrainingConfig
+    from facechain.gan.models.config import TrainingConfig
     from facechain.gan.training.next_run import NextRun
 
 _SMALLER: Final = "train smaller networks, or use fewer faces"
@@ -59,7 +59,7 @@ class TrainingAdvice:
     @contextmanager
     def after_failure(self) -> Iterator[None]:
         """Add a suggested command to the error if training diverges, collapses or runs out of memory."""
-        from facechain.gan.errors import CollapseError, TrainingDivergedError
+        from facechain.gan.base.errors import CollapseError, TrainingDivergedError
         from facechain.gan.training import next_run
 
         try:
@@ -79,7 +79,7 @@ class TrainingAdvice:
 
     def refuse_to_overwrite_finished_run(self) -> None:
         """Raise ConfigError if `out` has a finished run, which `--resume` would not continue."""
-        from facechain.gan.errors import ConfigError
+        from facechain.gan.base.errors import ConfigError
         from facechain.gan.training.resumed_settings import read_finished_settings
 
         if (own := read_finished_settings(self.out)) is not None:
@@ -99,7 +99,7 @@ class TrainingAdvice:
 
     def after_few_faces(self) -> tuple[Path, str]:
         """Return the folder of the best generator of a finished run that draws only a few faces, and advice."""
-        from facechain.gan.model.config import Family
+        from facechain.gan.models.config import Family
         from facechain.gan.training import next_run
 
         checkpoint = next_run.last_distinct_checkpoint(self.out, self.config)
@@ -115,7 +115,7 @@ class TrainingAdvice:
         return self.out, Step(step, ": ", self._run(plan))
 
     def _restart(self, plan: NextRun, how: str) -> str:
-        from facechain.gan.model.checkpoints import newest_state
+        from facechain.gan.models.checkpoints import newest_state
 
         where = "again" if plan.start is None else f"from {plan.start}"
         remark = ""
@@ -136,9 +136,9 @@ class TrainingAdvice:
         return step
 
     def _command(self, plan: NextRun) -> str:
-        from facechain.gan.data.identities import PeopleRule
-        from facechain.gan.model.checkpoints import newest_state
-        from facechain.gan.report.run_commands import generator_argument, unused_path
+        from facechain.gan.measuring.run_commands import generator_argument, unused_path
+        from facechain.gan.models.checkpoints import newest_state
+        from facechain.gan.real_faces.identities import PeopleRule
         from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
 
         config = plan.config
@@ -169,7 +169,7 @@ class TrainingAdvice:
         A resumed run knows only the hash of its starting weights. The result is then the built-in generator
         with that hash, or a placeholder.
         """
-        from facechain.gan.faces.load_generator import find_built_in
+        from facechain.gan.models.generators.load_generator import find_built_in
 
         if not self.config.start_sha256:
             return ()
@@ -210,8 +210,8 @@ def advising_to_resume(out: Path) -> Iterator[None]:
 
     Such failures are often temporary. A new run would lose the work so far, and spend a private run's ε again.
     """
-    from facechain.gan.errors import LostProcessError
-    from facechain.gan.model.checkpoints import newest_state
+    from facechain.gan.base.errors import LostProcessError
+    from facechain.gan.models.checkpoints import newest_state
 
     try:
         yield

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.cli.errors import RefusedError
 from facechain.consensus.base.steps import Command, Step
+from facechain.node.base.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 from facechain.system.processes import ProcessId
-from facechain.system.trial_advice import TRIAL_KEY, TRIAL_NETWORK
 
 from .face_producer import FACES_KEY
 from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names

@@ -34,7 +34,7 @@ def check_installed() -> None:
 def has_finished(record: NetworkRecord) -> bool:
     """Return whether the producer has delivered all its batches, and so has no reason to run."""
     with suppress(ImportError, OSError, ReportedError):
-        from facechain.gan.batch.rounds import RoundsFolder
+        from facechain.gan.producing.rounds import RoundsFolder
 
         return RoundsFolder(_batches_folder(record)).delivered() >= BATCHES
     return False

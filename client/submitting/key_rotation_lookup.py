@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.responses import Fields, RoleHolding
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
-from facechain.system.role_advice import grant_advice
+from facechain.node.base.role_advice import grant_advice
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.consensus.base.display import counted
-from facechain.system.role_advice import cautious_grant_advice
+from facechain.node.base.role_advice import cautious_grant_advice
 
 from .checkpoint_signer import CheckpointSigner, Contradiction
 

@@ -9,9 +9,9 @@ interrupted.
 from collections.abc import Iterable
 from pathlib import Path
 
-from facechain.gan.errors import ConfigError, PrivacyError
-from facechain.gan.faces.onnx_generator import ONNX_FILE
-from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
+from facechain.gan.base.errors import ConfigError, PrivacyError
+from facechain.gan.models.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
+from facechain.gan.models.generators.onnx_generator import ONNX_FILE
 from facechain.gan.training.dp.secret_noise import SecretFolder
 
 from .distributed import ALONE, ProcessGroup

@@ -6,8 +6,8 @@ The interval has a file of its own, because it does not affect the weights, and 
 from pathlib import Path
 from typing import Final
 
-from facechain.gan.errors import ConfigError
-from facechain.gan.json_files import canonical_json, read_document
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.base.json_files import canonical_json, read_document
 from facechain.system.files.atomic_write import write_file
 
 INTERVAL_FILE: Final = "checkpoint-interval.json"

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.gan.errors import CollapseError
+from facechain.gan.base.errors import CollapseError
 
 COLLAPSED_SHARE = 0.05
 """Generated images show mode collapse if they vary less than this fraction of how much real faces vary."""

@@ -18,8 +18,8 @@ import torch
 from torch import Tensor
 from torch import distributed as dist
 
-from facechain.gan.device import select_gpu
-from facechain.gan.errors import ConfigError, LostProcessError
+from facechain.gan.base.device import select_gpu
+from facechain.gan.base.errors import ConfigError, LostProcessError
 
 LAUNCHED = ("RANK", "WORLD_SIZE", "LOCAL_RANK")
 """The environment variables that `torchrun` sets for each process."""

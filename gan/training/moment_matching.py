@@ -14,13 +14,13 @@ from dataclasses import KW_ONLY, asdict, dataclass
 import torch
 from torch import Tensor, nn
 
-from facechain.gan.data.datasets import HALF_RANGE, Pixels
-from facechain.gan.device import Device
-from facechain.gan.errors import DatasetError
-from facechain.gan.model.checkpoints import state_tensors
-from facechain.gan.model.config import TrainingConfig
-from facechain.gan.model.efficientnet_features import PooledFeatures
-from facechain.gan.model.face_embedding import FaceEmbedding
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import DatasetError
+from facechain.gan.models.checkpoints import state_tensors
+from facechain.gan.models.config import TrainingConfig
+from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.face_embedding import FaceEmbedding
+from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 
 from .distributed import ALONE, ProcessGroup
 from .frechet_loss import (

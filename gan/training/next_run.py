@@ -11,12 +11,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE
-from facechain.gan.json_files import read_document
-from facechain.gan.model.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
-from facechain.gan.model.config import Family, TrainingConfig, to_json
-from facechain.gan.model.json_fields import flat_fields
-from facechain.gan.model.presets import PRESETS
+from facechain.gan.base.json_files import read_document
+from facechain.gan.models.checkpoints import CHECKPOINTS, GENERATOR_FILE, newest_state
+from facechain.gan.models.config import Family, TrainingConfig, to_json
+from facechain.gan.models.generators.lineage import FEW_FACES_KEY, VARIETY_FILE
+from facechain.gan.models.json_fields import flat_fields
+from facechain.gan.models.presets import PRESETS
 
 from .collapse import GRACE_IMAGES
 from .run_verdict import LOW_VARIETY

@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from facechain.gan.data.identities import PeopleRule
-from facechain.gan.errors import ConfigError, PrivacyError
-from facechain.gan.faces.checkpoint_records import CONFIG_FILE
-from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
-from facechain.gan.model.checkpoints import newest_state
-from facechain.gan.model.config import PrivacyConfig, TrainingConfig, from_json, override
+from facechain.gan.base.errors import ConfigError, PrivacyError
+from facechain.gan.base.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
+from facechain.gan.models.checkpoints import newest_state
+from facechain.gan.models.config import PrivacyConfig, TrainingConfig, from_json, override
+from facechain.gan.models.generators.checkpoint_records import CONFIG_FILE
+from facechain.gan.real_faces.identities import PeopleRule
 
 from .train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 

@@ -5,10 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.data_name import DataName
-from facechain.gan.data.reading_rules import DATASET_FILE
-from facechain.gan.json_files import canonical_json, read_document
-from facechain.gan.provenance_records import StageRecord, make_details, read_stages, write_stages
+from facechain.gan.base.json_files import canonical_json, read_document
+from facechain.gan.base.provenance_records import StageRecord, make_details, read_stages, write_stages
+from facechain.gan.real_faces.data_name import DataName
+from facechain.gan.real_faces.reading_rules import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import NAME_KIND
 from facechain.system.errors import ExplainedError

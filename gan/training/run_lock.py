@@ -5,7 +5,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from facechain.gan.errors import ConfigError
+from facechain.gan.base.errors import ConfigError
 from facechain.system.files.locks import file_lock
 from facechain.system.files.synced import make_private_folder
 

@@ -15,20 +15,10 @@ import torch
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.data_record import TrainedSet, plain_digest
-from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.training_files import LIST_FILE, count_trained_on
-from facechain.gan.errors import ConfigError, PrivacyError
-from facechain.gan.faces.lineage import trained_sets
-from facechain.gan.faces.load_generator import (
-    BUILT_IN,
-    built_in_ancestor,
-    file_digest,
-    run_folder,
-)
-from facechain.gan.faces.onnx_generator import ONNX_FILE
-from facechain.gan.json_files import canonical_json, read_document
-from facechain.gan.model.checkpoints import (
+from facechain.gan.base.errors import ConfigError, PrivacyError
+from facechain.gan.base.json_files import canonical_json, read_document
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.models.checkpoints import (
     CHECKPOINTS,
     GENERATOR_FILE,
     LoadedGenerator,
@@ -36,9 +26,19 @@ from facechain.gan.model.checkpoints import (
     load_state,
     newest_state,
 )
-from facechain.gan.model.config import TrainingConfig, differences, hash_of_parts
-from facechain.gan.model.portrait_file import load_portrait_weights
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.models.config import TrainingConfig, differences, hash_of_parts
+from facechain.gan.models.generators.lineage import trained_sets
+from facechain.gan.models.generators.load_generator import (
+    BUILT_IN,
+    built_in_ancestor,
+    file_digest,
+    run_folder,
+)
+from facechain.gan.models.generators.onnx_generator import ONNX_FILE
+from facechain.gan.models.portrait_file import load_portrait_weights
+from facechain.gan.real_faces.data_record import TrainedSet, plain_digest
+from facechain.gan.real_faces.datasets import FaceSet
+from facechain.gan.real_faces.training_files import LIST_FILE, count_trained_on
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.system.errors import ExplainedError

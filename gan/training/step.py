@@ -14,17 +14,17 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from facechain.gan.data.datasets import HALF_RANGE, Pixels
-from facechain.gan.device import Device
-from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
-from facechain.gan.malloc_tuning import keep_large_blocks
-from facechain.gan.model.checkpoints import state_tensors
-from facechain.gan.model.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
-from facechain.gan.model.ema import AveragedModel
-from facechain.gan.model.losses import discriminator_loss, generator_loss, generator_share, gradient_penalty
-from facechain.gan.model.matrix_convolutions import use_fast_cpu_layers
-from facechain.gan.model.networks import make_discriminator, make_generator
-from facechain.gan.model.schedule import StepHyperparameters, settings_at
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
+from facechain.gan.base.malloc_tuning import keep_large_blocks
+from facechain.gan.models.checkpoints import state_tensors
+from facechain.gan.models.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
+from facechain.gan.models.ema import AveragedModel
+from facechain.gan.models.losses import discriminator_loss, generator_loss, generator_share, gradient_penalty
+from facechain.gan.models.matrix_convolutions import use_fast_cpu_layers
+from facechain.gan.models.networks import make_discriminator, make_generator
+from facechain.gan.models.schedule import StepHyperparameters, settings_at
+from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 
 from .batch_order import ClusterBatches, batch_indices
 from .distributed import ALONE, ProcessGroup

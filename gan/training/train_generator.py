@@ -35,25 +35,18 @@ from PIL import Image
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.audit.privacy_claims import ARTIFACT_KIND, SALTED_COMMITMENT
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.data_name import DataName
-from facechain.gan.data.data_record import DataRecord, read_data_facts, read_data_record
-from facechain.gan.data.dataset_comparison import FILES, as_run_read, describe_split_fault, differences
-from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
-from facechain.gan.data.decode_image import RESIZER
-from facechain.gan.data.identities import PeopleRule, PeopleSource
-from facechain.gan.data.person_folders import check_folders_are_people
-from facechain.gan.data.reading_rules import READING_RULES
-from facechain.gan.data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
-from facechain.gan.data.training_files import write_training_list
-from facechain.gan.device import Device
-from facechain.gan.errors import ConfigError, PrivacyError
-from facechain.gan.faces.checkpoint_records import CONFIG_FILE, model_name
-from facechain.gan.faces.contact_sheets import sample_grid
-from facechain.gan.faces.generation import quantize
-from facechain.gan.faces.lineage import FEW_FACES_KEY, VARIETY_FILE, trained_sets
-from facechain.gan.faces.load_generator import file_digest
-from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
-from facechain.gan.model.checkpoints import (
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import ConfigError, PrivacyError
+from facechain.gan.base.json_files import canonical_json, read_document, read_rows, write_rows
+from facechain.gan.base.plots import loss_curves
+from facechain.gan.base.provenance_records import (
+    StageRecord,
+    make_record,
+    read_stages,
+    stages_document,
+    write_stages,
+)
+from facechain.gan.models.checkpoints import (
     CHECKPOINTS,
     GENERATOR_FILE,
     NAME_DIGITS,
@@ -67,18 +60,25 @@ from facechain.gan.model.checkpoints import (
     save_state,
     state_to_resume,
 )
-from facechain.gan.model.config import Family, Init, PrivacyUnit, TrainingConfig, to_json
-from facechain.gan.model.efficientnet import weights_file
-from facechain.gan.model.latents import latent_batch
-from facechain.gan.model.networks import parameter_count
-from facechain.gan.plots import loss_curves
-from facechain.gan.provenance_records import (
-    StageRecord,
-    make_record,
-    read_stages,
-    stages_document,
-    write_stages,
-)
+from facechain.gan.models.config import Family, Init, PrivacyUnit, TrainingConfig, to_json
+from facechain.gan.models.efficientnet import weights_file
+from facechain.gan.models.generators.checkpoint_records import CONFIG_FILE, model_name
+from facechain.gan.models.generators.contact_sheets import sample_grid
+from facechain.gan.models.generators.generation import quantize
+from facechain.gan.models.generators.lineage import FEW_FACES_KEY, VARIETY_FILE, trained_sets
+from facechain.gan.models.generators.load_generator import file_digest
+from facechain.gan.models.latents import latent_batch
+from facechain.gan.models.networks import parameter_count
+from facechain.gan.real_faces.data_name import DataName
+from facechain.gan.real_faces.data_record import DataRecord, read_data_facts, read_data_record
+from facechain.gan.real_faces.dataset_comparison import FILES, as_run_read, describe_split_fault, differences
+from facechain.gan.real_faces.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.real_faces.decode_image import RESIZER
+from facechain.gan.real_faces.identities import PeopleRule, PeopleSource
+from facechain.gan.real_faces.person_folders import check_folders_are_people
+from facechain.gan.real_faces.reading_rules import READING_RULES
+from facechain.gan.real_faces.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
+from facechain.gan.real_faces.training_files import write_training_list
 from facechain.gan.training.dp.adjust_config import with_init
 from facechain.gan.training.dp.person_guarantee import (
     PersonGuarantee,

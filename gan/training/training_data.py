@@ -11,12 +11,12 @@ from typing import Final, Self
 
 from facechain.consensus.audit.privacy_claims import WITHHELD, data_commitment
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.data_record import read_data_facts
-from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.training_files import count_trained_on
-from facechain.gan.faces.generation import AnyGenerator
-from facechain.gan.faces.load_generator import records_of, run_folder
-from facechain.gan.faces.onnx_generator import OnnxGenerator
+from facechain.gan.models.generators.generation import AnyGenerator
+from facechain.gan.models.generators.load_generator import records_of, run_folder
+from facechain.gan.models.generators.onnx_generator import OnnxGenerator
+from facechain.gan.real_faces.data_record import read_data_facts
+from facechain.gan.real_faces.datasets import FaceSet
+from facechain.gan.real_faces.training_files import count_trained_on
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.system.errors import ExplainedError
 

@@ -11,9 +11,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
+from facechain.media.files.file_columns import LABEL_TABLE_NAME
 from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.system.files.file_names import comparable_path
-from facechain.system.files.text_tables import LABEL_TABLE_NAME, plain_cell
+from facechain.system.files.text_tables import plain_cell
 
 _Image = tuple[str, str]
 """An image's path as it is compared, and as it is."""

@@ -17,18 +17,11 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.media.files.file_columns import LABEL_TABLE_NAME, file_column
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import LEADS_OUT
 from facechain.system.files.text_decoding import UndecodableText, decode_file, decode_text
-from facechain.system.files.text_tables import (
-    LABEL_TABLE_NAME,
-    column_key,
-    file_column,
-    json_rows,
-    plain_cell,
-    read_csv,
-    typed_column,
-)
+from facechain.system.files.text_tables import column_key, json_rows, plain_cell, read_csv, typed_column
 
 from .inexact_names import InexactNames, split_image_suffix
 from .table import FILE_NAME

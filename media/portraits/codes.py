@@ -1,7 +1,7 @@
 """Derives the input of a portrait generator from a seed, an image's index and the user's options.
 
 A registered image is reproduced with this module, so its results must never change. Other rules need another
-sampling name. docs/protocol.md specifies them, and `gan.model.portrait_code` explains the parts of a code.
+sampling name. docs/protocol.md specifies them, and `gan.models.portrait_code` explains the parts of a code.
 """
 
 from collections.abc import Sequence

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
+from facechain.node.base.role_advice import mining_role_advice
 from facechain.node.repair_advice import command_in
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.network_presets import RECOMMENDED_VERSION
@@ -27,7 +28,6 @@ from facechain.node.settings.quorum_advice import (
     quorum_concern,
     revoke_stolen_command,
 )
-from facechain.system.role_advice import mining_role_advice
 
 from .doctor_findings import DoctorFinding, good, problem, warning
 

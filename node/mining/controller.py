@@ -27,7 +27,7 @@ from facechain.consensus.params import Params
 from facechain.consensus.proof_of_work import bits_to_target, block_work
 from facechain.consensus.state import StateView
 from facechain.consensus.validation import earliest_time
-from facechain.system.role_advice import cautious_grant_advice
+from facechain.node.base.role_advice import cautious_grant_advice
 
 from .pacing import UNPACED, Pace, needs_pacing, pace_after
 from .staggered_start import mines_alone, recent_producer_keys, turn_ms

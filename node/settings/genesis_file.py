@@ -32,10 +32,10 @@ from facechain.consensus.params import (
     check_params_of_version,
     version_of_draft,
 )
+from facechain.node.base.trial_advice import QUICK_WAY
 from facechain.node.repair_advice import copy_from_backup
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.text_decoding import json_advice
-from facechain.system.trial_advice import QUICK_WAY
 
 from .text_files import decode_text, unreadable_byte
 

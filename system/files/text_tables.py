@@ -1,7 +1,7 @@
 """Reads CSV and JSON Lines as people and spreadsheets write them, for every command that takes a table.
 
-This module alone decides on a table's delimiter, its header row, the column that names each row's file, and what
-counts as a number. The callers decide what the other columns mean, and what to do about a table that is rejected.
+This module alone decides on a table's delimiter, its header row, and what counts as a number. The callers decide
+what the columns mean, and what to do about a table that is rejected.
 """
 
 import csv
@@ -9,7 +9,7 @@ import io
 import json
 import re
 import unicodedata
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from typing import IO, Any, Final, NamedTuple
@@ -26,21 +26,6 @@ TITLE_ROWS: Final = 20
 DELIMITERS: Final = (",", ";", "\t", "|")
 CELL_CHARACTERS_MAX: Final = 2**20
 """Size limit of a cell. Python's own limit is an eighth of this, too little for the pixels of a large face."""
-FILE_COLUMNS: Final = (
-    "file_name",
-    "file",
-    "filename",
-    "path",
-    "image_path",
-    "file_path",
-    "filepath",
-    "image",
-    "image_name",
-    "image_id",
-)
-"""The columns that may name a row's file, in order of preference."""
-LABEL_TABLE_NAME: Final = re.compile(r"(metadata|labels)(\.(jsonl|csv|tsv|txt))+")
-"""Matches the file name, in lower case, of a table that is meant to label the images beside it."""
 
 _ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
 """Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
@@ -149,14 +134,6 @@ def plain_cell(cell: str) -> str:
 def column_key(heading: str) -> str:
     """Return the name by which a column is recognised: `File Name` is `file_name`."""
     return "_".join(heading.lower().split())
-
-
-def file_column(headings: Collection[str]) -> str | None:
-    """Return the heading of the column that names each row's file, or None if there is none."""
-    if FILE_COLUMNS[0] in headings:  # `datasets` opens these files, even if the table also has `File Name`
-        return FILE_COLUMNS[0]
-    by_key = {column_key(heading): heading for heading in headings}
-    return next((by_key[key] for key in FILE_COLUMNS if key in by_key), None)
 
 
 def is_missing(cell: str) -> bool:

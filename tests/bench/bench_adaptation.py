@@ -21,15 +21,15 @@ import torch
 from matplotlib.font_manager import findfont
 from PIL import Image, ImageDraw, ImageFont
 
-from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset, split_by_identity
-from facechain.gan.device import open_device
-from facechain.gan.faces.generation import quantize
-from facechain.gan.faces.load_generator import open_generator
-from facechain.gan.metrics.extractors import RESNET18, open_network
-from facechain.gan.metrics.frechet import frechet_distance
-from facechain.gan.metrics.record_run_quality import evenly_spaced
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
-from facechain.gan.model.presets import PPSA_ADAPT
+from facechain.gan.base.device import open_device
+from facechain.gan.measuring.metrics.extractors import RESNET18, open_network
+from facechain.gan.measuring.metrics.frechet import frechet_distance
+from facechain.gan.measuring.metrics.record_run_quality import evenly_spaced
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.models.generators.generation import quantize
+from facechain.gan.models.generators.load_generator import open_generator
+from facechain.gan.models.presets import PPSA_ADAPT
+from facechain.gan.real_faces.datasets import FaceSet, Pixels, open_dataset, split_by_identity
 from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
 from facechain.gan.training.fine_tune_on_feature_sums import AdaptingTrainer

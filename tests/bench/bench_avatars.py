@@ -24,8 +24,8 @@ from facechain.client import NodeClient
 from facechain.client.auditing.image.near_duplicates import _with_cutouts, search_near_duplicates
 from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch
 from facechain.gan import Portraits
-from facechain.gan.data.fairface import find_landmarks
-from facechain.gan.recognition.onnx_recognizer import FIVE_POINTS
+from facechain.gan.models.recognition.onnx_recognizer import FIVE_POINTS
+from facechain.gan.real_faces.fairface import find_landmarks
 from facechain.media.anonymization import open_detector
 from facechain.media.matching import cutouts
 from facechain.media.verdict.examine_image import AuditedImage

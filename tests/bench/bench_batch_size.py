@@ -15,8 +15,8 @@ import time
 from pathlib import Path
 
 from facechain.cli.testnet.process import facechain_command
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.media.pixels.png_encoding import encode_png
 from support.onnx_generators import write_generator
 

@@ -31,11 +31,11 @@ from unittest.mock import patch
 import numpy as np
 
 from facechain.cli.main import main as facechain
-from facechain.gan.batch.folder import encode_images
-from facechain.gan.faces.generation import DEFAULT_MICRO_BATCH, Renderer
-from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.faces.onnx_generator import TRIAL_IMAGES
-from facechain.gan.faces.portrait_options import portrait_codes
+from facechain.gan.models.generators.generation import DEFAULT_MICRO_BATCH, Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.models.generators.onnx_generator import TRIAL_IMAGES
+from facechain.gan.models.generators.portrait_options import portrait_codes
+from facechain.gan.producing.folder import encode_images
 from facechain.system.resources import usable_cores
 from support.pretend_onnx_cuda import pretend_onnx_cuda
 
@@ -162,7 +162,7 @@ def main():
 
 if __name__ == "__main__":
     if STORE_VARIABLE in os.environ:
-        afterwards = patch("facechain.gan.batch.engine.LocalEngine.is_on_gpu", new=False)
+        afterwards = patch("facechain.gan.producing.engine.LocalEngine.is_on_gpu", new=False)
         with (
             pretend_onnx_cuda(on_run=partial(answer, Path(os.environ[STORE_VARIABLE]))),
             afterwards if os.environ.get(ORDER_VARIABLE) == "afterwards" else nullcontext(),

@@ -21,11 +21,11 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
-from facechain.gan.clusters.clustering import ClusteringOptions, cluster_features
-from facechain.gan.clusters.face_attributes import MALE
-from facechain.gan.clusters.image_features import ClusterBy, FaceFraming, open_features
-from facechain.gan.data.decode_image import decode_image
-from facechain.gan.data.fairface import read_fairface
+from facechain.gan.producing.clusters.clustering import ClusteringOptions, cluster_features
+from facechain.gan.producing.clusters.face_attributes import MALE
+from facechain.gan.producing.clusters.image_features import ClusterBy, FaceFraming, open_features
+from facechain.gan.real_faces.decode_image import decode_image
+from facechain.gan.real_faces.fairface import read_fairface
 
 CLUSTERS = 8
 SEEDS = 10

@@ -9,7 +9,7 @@ import argparse
 import json
 from pathlib import Path
 
-from facechain.gan.cropping.face_crops import INNER_FACE, CropOptions, crop_faces
+from facechain.gan.real_faces.cropping.face_crops import INNER_FACE, CropOptions, crop_faces
 from facechain.media.anonymization import open_detector
 from facechain.media.anonymization.strip_metadata import read_bare
 

@@ -12,9 +12,9 @@ import time
 
 import numpy as np
 
-from facechain.gan.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
-from facechain.gan.recognition.real_people import RealPeople
-from facechain.gan.recognition.similarity import slices, unit_rows
+from facechain.gan.models.recognition.real_people import RealPeople
+from facechain.gan.models.recognition.similarity import slices, unit_rows
+from facechain.gan.producing.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
 
 BYTES_MAX = 10**9
 

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import numpy as np
 
-from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
-from facechain.gan.clusters.files import write_clustering
-from facechain.gan.clusters.image_features import ClusterBy
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.producing.clusters.clustering import ClusteringOptions, cluster_images
+from facechain.gan.producing.clusters.files import write_clustering
+from facechain.gan.producing.clusters.image_features import ClusterBy
+from facechain.gan.real_faces.datasets import open_dataset
 
 POOL = 2_000
 
@@ -53,9 +53,9 @@ def collapse(faces, *generators):
 
 
 def intervals(faces, ours=150, theirs=50, trials=100):
-    from facechain.gan.metrics.extractors import EFFICIENTNET, Features, open_network
-    from facechain.gan.metrics.feature_metrics import Sample, compare
-    from facechain.gan.metrics.pixel_statistics import compare_pairs, compare_statistics
+    from facechain.gan.measuring.metrics.extractors import EFFICIENTNET, Features, open_network
+    from facechain.gan.measuring.metrics.feature_metrics import Sample, compare
+    from facechain.gan.measuring.metrics.pixel_statistics import compare_pairs, compare_statistics
 
     network, draw, results = open_network(EFFICIENTNET), np.random.default_rng(0), defaultdict(list)
     pools = generated("celeba-32", POOL), open_dataset(Path(faces), resolution=32).images[:POOL]

@@ -21,12 +21,12 @@ from tempfile import TemporaryDirectory
 import numpy as np
 from PIL import Image, ImageDraw
 
-from facechain.gan.batch.source import GENERATED_SAMPLE, BatchSource
-from facechain.gan.cropping.face_crops import CropOptions, crop_faces
-from facechain.gan.existing_images.image_folder import open_image_folder
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.filtering.filter_framing import check_framing
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.producing.existing_images.image_folder import open_image_folder
+from facechain.gan.producing.filtering.filter_framing import check_framing
+from facechain.gan.producing.source import GENERATED_SAMPLE, BatchSource
+from facechain.gan.real_faces.cropping.face_crops import CropOptions, crop_faces
 from facechain.media.faces.detection import yunet
 
 PLANTED, OTHERS, SMALL_BATCHES = 100, 100, 25

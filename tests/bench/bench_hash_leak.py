@@ -15,7 +15,7 @@ import numpy as np
 from anonymize.judges import AttributeJudges
 from sklearn.linear_model import Ridge
 
-from facechain.gan.anonymizer_training.training_data import open_split, read_attributes
+from facechain.gan.research.anonymizer_training.training_data import open_split, read_attributes
 from facechain.media.pixels.perceptual_hashing import HASH_BYTES, perceptual_hashes
 
 TRAINING_FACES = 2500

@@ -33,9 +33,9 @@ COMPARED_MAX: Final = 200
 
 def render(count: int, seed: int) -> Images:
     """Return faces of the embedded generator."""
-    from facechain.gan.device import open_device
-    from facechain.gan.faces.generation import Renderer
-    from facechain.gan.faces.load_generator import open_generator
+    from facechain.gan.base.device import open_device
+    from facechain.gan.models.generators.generation import Renderer
+    from facechain.gan.models.generators.load_generator import open_generator
 
     loaded, _ = open_generator(None)
     renderer = Renderer(loaded, seed=bytes([seed]) * 32, device=open_device("cpu", bf16=False))
@@ -44,7 +44,7 @@ def render(count: int, seed: int) -> Images:
 
 def load(path: Path, count: int) -> Images:
     """Return images of a data set at 32 x 32."""
-    from facechain.gan.data.datasets import open_dataset
+    from facechain.gan.real_faces.datasets import open_dataset
 
     return open_dataset(path, resolution=32).images[:count]
 

@@ -19,10 +19,10 @@ import numpy as np
 from PIL import Image
 
 from facechain.cli.common.generator_options import load_faces
-from facechain.gan.device import open_device
-from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate, write_evaluation
-from facechain.gan.metrics.extractors import DINOV2, INCEPTION_TORCHVISION, Features, open_network
+from facechain.gan.base.device import open_device
+from facechain.gan.measuring.metrics.evaluate import EvaluationOptions, evaluate, write_evaluation
+from facechain.gan.measuring.metrics.extractors import DINOV2, INCEPTION_TORCHVISION, Features, open_network
+from facechain.gan.models.generators.load_generator import open_any_generator
 
 FACES_IN_ROW = 12
 ZOOM = 2

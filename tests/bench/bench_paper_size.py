@@ -40,7 +40,7 @@ def clocks():
 def produce_with_timed_steps(steps_file):
     """Run the command in this process, and save how long each of its steps took."""
     from facechain.cli.main import run
-    from facechain.gan.batch import produce
+    from facechain.gan.producing import produce
 
     steps, current, began, cluster = defaultdict(Counter), "start", clocks(), produce._cluster
 

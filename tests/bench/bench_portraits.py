@@ -18,8 +18,8 @@ from portraits import goals
 from portraits.faces import Faces
 from threadpoolctl import threadpool_limits
 
-from facechain.gan.faces.contact_sheets import sample_grid
-from facechain.gan.malloc_tuning import keep_large_blocks
+from facechain.gan.base.malloc_tuning import keep_large_blocks
+from facechain.gan.models.generators.contact_sheets import sample_grid
 from facechain.media.portraits.options import SAMPLINGS
 
 PARTS = {

@@ -13,11 +13,11 @@ from dataclasses import replace
 
 import numpy as np
 
-from facechain.gan.device import open_device
-from facechain.gan.model.config import Family
-from facechain.gan.model.presets import PRESETS
-from facechain.gan.portrait_training.codes import FaceCodes, predictors, random_codes
-from facechain.gan.portrait_training.trainer import PortraitTrainer
+from facechain.gan.base.device import open_device
+from facechain.gan.models.config import Family
+from facechain.gan.models.presets import PRESETS
+from facechain.gan.research.portrait_training.codes import FaceCodes, predictors, random_codes
+from facechain.gan.research.portrait_training.trainer import PortraitTrainer
 from facechain.gan.training.fine_tune_on_feature_sums import AdaptingTrainer
 from facechain.gan.training.moment_matching import MatchingTrainer
 from facechain.gan.training.step import Trainer

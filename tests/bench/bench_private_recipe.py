@@ -17,12 +17,12 @@ from unittest.mock import patch
 import numpy as np
 import torch
 
-from facechain.gan.data.datasets import FaceSet, Pixels, open_dataset
-from facechain.gan.device import open_device
-from facechain.gan.faces.generation import quantize
-from facechain.gan.metrics.frechet import frechet_distance
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, override
-from facechain.gan.model.presets import find_preset
+from facechain.gan.base.device import open_device
+from facechain.gan.measuring.metrics.frechet import frechet_distance
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit, override
+from facechain.gan.models.generators.generation import quantize
+from facechain.gan.models.presets import find_preset
+from facechain.gan.real_faces.datasets import FaceSet, Pixels, open_dataset
 from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.secret_noise import KEY_BYTES, Secret
 from facechain.gan.training.dp.step import PrivateTrainer

@@ -18,9 +18,9 @@ from typing import Final
 
 import numpy as np
 
-from facechain.gan.batch.folder import encode_images
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.producing.folder import encode_images
 from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.resources import usable_cores
 from support.trial import synced_write_ms, trial_network

@@ -19,8 +19,8 @@ from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 
 from facechain.cli.main import run
-from facechain.gan.batch import only_copy
-from facechain.gan.faces.load_generator import file_digest
+from facechain.gan.models.generators.load_generator import file_digest
+from facechain.gan.producing import only_copy
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.stats import read_stats
 from simulation import year_of_votes

@@ -178,7 +178,7 @@ def measure(images: Images, people: NDArray[np.str_], *, registered: int, copies
 
 def load(path: Path | None, count: int) -> tuple[Images, NDArray[np.str_]]:
     """Return faces at 32 x 32 and who is on them, where that is known."""
-    from facechain.gan.data.datasets import open_dataset
+    from facechain.gan.real_faces.datasets import open_dataset
 
     if path is None:
         return render(count, 1), np.full(count, "")

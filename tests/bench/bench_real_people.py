@@ -13,13 +13,13 @@ from pathlib import Path
 import numpy as np
 
 from facechain.cli.main import run
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.data.fairface import label_files
-from facechain.gan.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
-from facechain.gan.model.portrait_code import SIDE
-from facechain.gan.portrait_training.labels import KEPT_SHARE, attributes_of, choose_photographs
-from facechain.gan.portrait_training.measurements import measure_faces
-from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
+from facechain.gan.measuring.portraits.labels import KEPT_SHARE, attributes_of, choose_photographs
+from facechain.gan.measuring.portraits.measurements import measure_faces
+from facechain.gan.measuring.privacy.set_report import open_comparison, open_set, report_on_set
+from facechain.gan.models.portrait_code import SIDE
+from facechain.gan.producing.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
+from facechain.gan.real_faces.datasets import open_dataset
+from facechain.gan.real_faces.fairface import label_files
 from facechain.media.anonymization import open_detector
 
 VARIETIES = ("studio", "low", "normal", "high")

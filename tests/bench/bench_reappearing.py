@@ -14,8 +14,8 @@ from pathlib import Path
 
 from PIL import Image
 
-from facechain.gan.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
-from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
+from facechain.gan.measuring.privacy.set_report import open_comparison, open_set, report_on_set
+from facechain.gan.producing.filtering.release_filter import DEFAULT_FALSE_MATCH_RATE
 
 CELEBA_BOX = (42, 27, 209, 194)
 """The part of an image of LFW that has CelebA's framing."""

@@ -17,8 +17,8 @@ from types import SimpleNamespace
 import cv2
 import numpy as np
 
-from facechain.gan.anonymizer_training.training_data import open_split
-from facechain.gan.data.datasets import people_of
+from facechain.gan.real_faces.datasets import people_of
+from facechain.gan.research.anonymizer_training.training_data import open_split
 
 EXAMPLE = SimpleNamespace(
     **runpy.run_path(str(Path(__file__).parents[2] / "docs/examples/train_recognizer.py"))

@@ -14,9 +14,9 @@ from unittest.mock import patch
 import numpy as np
 from scipy.sparse.linalg import eigsh
 
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.filtering import release_filter
-from facechain.gan.filtering.build_release_filter import calibrate_filter
+from facechain.gan.producing.filtering import release_filter
+from facechain.gan.producing.filtering.build_release_filter import calibrate_filter
+from facechain.gan.real_faces.datasets import open_dataset
 
 OTHERS = 900
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import numpy as np
 from PIL import Image, ImageFilter, ImageOps
 
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.filtering.near_copy_filter import NearCopyFilter
+from facechain.gan.producing.filtering.near_copy_filter import NearCopyFilter
+from facechain.gan.real_faces.datasets import open_dataset
 
 STRANGERS, COPIES = 400, 100
 DRAW = np.random.default_rng(0)

@@ -17,9 +17,9 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
-from facechain.gan.faces.contact_sheets import sample_grid
-from facechain.gan.faces.portraits import Portraits
-from facechain.gan.filtering.build_release_filter import RecognizerFiles
+from facechain.gan.models.generators.contact_sheets import sample_grid
+from facechain.gan.models.generators.portraits import Portraits
+from facechain.gan.producing.filtering.build_release_filter import RecognizerFiles
 from facechain.media.onnx_network import OnnxNetwork
 from facechain.media.portraits.options import ATTRIBUTES, SAMPLINGS
 from support.portrait_light import face_levels

@@ -28,9 +28,9 @@ from PIL import Image
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.batch import folder as batches
-from facechain.gan.model.latents import parse_seed
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.models.latents import parse_seed
+from facechain.gan.producing import folder as batches
 from facechain.media.pixels.perceptual_hashing import perceptual_hashes
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
 from support.trial import trial_network

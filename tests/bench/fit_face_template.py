@@ -11,9 +11,9 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from PIL import Image
 
-from facechain.gan.data.face_template import TEMPLATE_FILE, TEMPLATE_SIDE, correlate, features
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.real_faces.face_template import TEMPLATE_FILE, TEMPLATE_SIDE, correlate, features
 
 PORTRAITS = 600
 FITTING_SIDE = 46

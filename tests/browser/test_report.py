@@ -10,8 +10,8 @@ from click.testing import CliRunner
 from playwright.async_api import Browser, Page
 
 from facechain.cli.production.paper_report import report
-from facechain.gan.device import open_device
-from facechain.gan.model.presets import TINY
+from facechain.gan.base.device import open_device
+from facechain.gan.models.presets import TINY
 from facechain.gan.training.train_generator import TrainingRun
 from support.browser import browse
 from support.faces import made_faces

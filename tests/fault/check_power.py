@@ -30,7 +30,7 @@ CHECKOUT: Final = Path(__file__).parents[2]
 OWN_NAMESPACES: Final = (*ONLY_LOOPBACK, "unshare", "--mount", "--pid", "--kill-child", "--mount-proc")
 PRELOADED: Final = (
     *NODE_MODULES,
-    "facechain.gan.batch.rounds",
+    "facechain.gan.producing.rounds",
     "facechain.client.fetching.fetch",
     "facechain.client.submitting.unattended",
     "fsspec",
@@ -56,7 +56,7 @@ def parse() -> argparse.Namespace:
 
 
 def check(given: argparse.Namespace) -> dict[str, int]:
-    from facechain.gan.clusters import files
+    from facechain.gan.producing.clusters import files
     from facechain.version import find_version
     from fault.power_cut import Cutter
     from fault.power_disks import system

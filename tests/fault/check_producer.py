@@ -26,7 +26,7 @@ from typing import Final
 
 from facechain.cli.main import run
 from facechain.client import NodeApi
-from facechain.gan.batch.rounds import RoundsFolder
+from facechain.gan.producing.rounds import RoundsFolder
 from facechain.node.keys.keystore import Keystore
 from fault.check_service import PATIENCE_SECONDS, SPACING_MS, compare
 from support.deadline import wait_until

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.errors import ConfigError, StageError
-from facechain.gan.model.config import from_json, to_json
-from facechain.gan.model.presets import find_preset
-from facechain.gan.provenance_records import StageRecord, read_stages, write_stages
+from facechain.gan.base.errors import ConfigError, StageError
+from facechain.gan.base.provenance_records import StageRecord, read_stages, write_stages
+from facechain.gan.models.config import from_json, to_json
+from facechain.gan.models.presets import find_preset
 from facechain.media.dataset.layout import STAGE_FILE
 
 from .target import Form, Target, check_again

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
 from support.commands import output
 from support.onnx_generators import write_generator
 

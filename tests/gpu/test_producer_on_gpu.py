@@ -4,10 +4,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from facechain.gan.device import open_device
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.model.checkpoints import load_generator
-from facechain.gan.model.presets import PPSA_PAPER, PPSA_PLUS
+from facechain.gan.base.device import open_device
+from facechain.gan.models.checkpoints import load_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.presets import PPSA_PAPER, PPSA_PLUS
 from facechain.gan.training.step import Trainer
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces

@@ -7,10 +7,10 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
-from facechain.gan.batch.folder import BatchFacts, encode_images
-from facechain.gan.device import open_device
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_generator
+from facechain.gan.base.device import open_device
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_generator
+from facechain.gan.producing.folder import BatchFacts, encode_images
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code

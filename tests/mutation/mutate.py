@@ -1,7 +1,7 @@
 """Change modules in every way that mutmut knows, and see whether their tests notice.
 
     .venv/bin/python tests/mutation/mutate.py consensus/proof_of_work.py
-    .venv/bin/python tests/mutation/mutate.py gan/clusters/files.py --sample 40 --seed 1
+    .venv/bin/python tests/mutation/mutate.py gan/producing/clusters/files.py --sample 40 --seed 1
 
 Works on a copy of the last commit in a temporary folder (`--working-tree`: of the files as they are), so nothing
 that is being edited is touched. `trials.py` runs the tests there. Results go to `tests/mutation/results.json`, one
@@ -79,8 +79,8 @@ EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "gan/training/dp/private_fine_tuning.py": (f"{PRIVACY}/test_private_fine_tuning.py",),
     "gan/training/dp/secret_noise.py": (f"{PRIVACY}/test_secret_noise.py",),
     "gan/training/dp/step.py": (f"{PRIVACY}/test_private_step.py",),
-    "gan/clusters": (
-        "tests/unit/gan/clusters",
+    "gan/producing/clusters": (
+        "tests/unit/gan/producing/clusters",
         *(f"{MISSING}[{name}-{name}-{name}]" for name in ("faiss", "umap")),
     ),
     "node/peers/chain_bridge.py": DISPATCH,

@@ -10,7 +10,7 @@ from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.audit.key_names import name_in
 from facechain.consensus.base.errors import RULES
 from facechain.consensus.enums_and_permissions import Kind, Role
-from facechain.gan.model.latents import parse_seed
+from facechain.gan.models.latents import parse_seed
 from support import reference_encoding as page_encoding
 from support import reference_rules as page
 from support.agreement import (

@@ -13,9 +13,9 @@ import onnx
 import pytest
 import torch
 
-from facechain.gan.anonymizer_training import format1_export
-from facechain.gan.anonymizer_training.train_and_export import train_anonymizer
-from facechain.gan.errors import CheckpointError
+from facechain.gan.base.errors import CheckpointError
+from facechain.gan.research.anonymizer_training import format1_export
+from facechain.gan.research.anonymizer_training.train_and_export import train_anonymizer
 from facechain.media.anonymization import FacePainter
 from facechain.media.anonymization.model_v1 import painter_inputs
 from facechain.media.onnx_network import OnnxNetwork

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from facechain.gan.batch.folder import (
+from facechain.gan.producing.folder import (
     BatchFacts,
     EncodedImages,
     building_folder,

@@ -1,6 +1,6 @@
 """Leaves out a batch's two charts, which take most of the time of a small `produce`."""
 
-from facechain.gan.clusters import files
+from facechain.gan.producing.clusters import files
 
 
 def skip_charts(monkeypatch):

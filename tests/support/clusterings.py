@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from facechain.gan.clusters.clustering import WITHHELD, Clustering
+from facechain.gan.producing.clusters.clustering import WITHHELD, Clustering
 
 
 def clustering_of(points, labels, **fields):

@@ -9,8 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.gan.data.datasets import Pixels
-from facechain.gan.expression.classes import CLASSES
+from facechain.gan.models.expression.classes import CLASSES
+from facechain.gan.real_faces.datasets import Pixels
 
 Files = dict[str, bytes]
 

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from facechain.gan.data.datasets import FaceSet, Pixels
+from facechain.gan.real_faces.datasets import FaceSet, Pixels
 
 Floats = NDArray[np.float64]
 

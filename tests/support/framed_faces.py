@@ -5,8 +5,8 @@ from functools import cache
 import numpy as np
 from PIL import Image
 
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
 
 SMALL_REFERENCE = {"holdout_share": 0.5, "false_match_rate": 1e-4}
 """The options with which `crops` are enough to set a release filter's threshold."""

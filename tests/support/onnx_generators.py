@@ -8,7 +8,7 @@ import numpy as np
 import onnx
 from onnx import TensorProto, helper, numpy_helper
 
-from facechain.gan.model import portrait_code
+from facechain.gan.models import portrait_code
 
 BLOCKS = 8
 

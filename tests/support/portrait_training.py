@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 
-from facechain.gan.model.presets import PORTRAITS
-from facechain.gan.portrait_training.labels import TIGHT_FRAMING
+from facechain.gan.measuring.portraits.labels import TIGHT_FRAMING
+from facechain.gan.models.presets import PORTRAITS
 from facechain.media.faces.alignment import LANDMARKS
 from support.faces import made_faces
 

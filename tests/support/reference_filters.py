@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from facechain.gan.data.identities import PeopleRule
-from facechain.gan.filtering.build_release_filter import ReferenceFaces
+from facechain.gan.producing.filtering.build_release_filter import ReferenceFaces
+from facechain.gan.real_faces.identities import PeopleRule
 
 
 def reference_filter(path: Path, **options):

@@ -10,18 +10,23 @@ import numpy as np
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import Records
 from facechain.consensus.statement import group_id
-from facechain.gan.ablation import ClusterRow, TrainingRow, write_ablation
-from facechain.gan.batch.produce import produce
-from facechain.gan.batch.provenance import ProduceOptions
-from facechain.gan.clusters.clustering import ClusteringOptions
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.device import Device
-from facechain.gan.expression.inference_inputs import batch_file_hashes
-from facechain.gan.expression.predictions_file import make_table, write_table
-from facechain.gan.faces.load_generator import open_generator
-from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate, evaluation_record, write_evaluation
-from facechain.gan.metrics.results_and_intervals import MetricResult
-from facechain.gan.provenance_records import StageRecord, extend, write_stages
+from facechain.gan.base.device import Device
+from facechain.gan.base.provenance_records import StageRecord, extend, write_stages
+from facechain.gan.measuring.metrics.evaluate import (
+    EvaluationOptions,
+    evaluate,
+    evaluation_record,
+    write_evaluation,
+)
+from facechain.gan.measuring.metrics.results_and_intervals import MetricResult
+from facechain.gan.models.expression.inference_inputs import batch_file_hashes
+from facechain.gan.models.expression.predictions_file import make_table, write_table
+from facechain.gan.models.generators.load_generator import open_generator
+from facechain.gan.producing.clusters.clustering import ClusteringOptions
+from facechain.gan.producing.produce import produce
+from facechain.gan.producing.provenance import ProduceOptions
+from facechain.gan.real_faces.datasets import open_dataset
+from facechain.gan.research.ablation import ClusterRow, TrainingRow, write_ablation
 from support.faces import made_faces, write_zip
 
 OPTIONS = ("evaluation", "batch", "receipt", "ablation", "faces")

@@ -10,9 +10,9 @@ import numpy as np
 import pytest
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.batch.folder import BatchFacts, encode_images
-from facechain.gan.data.datasets import Pixels
-from facechain.gan.provenance_records import StageRecord
+from facechain.gan.base.provenance_records import StageRecord
+from facechain.gan.producing.folder import BatchFacts, encode_images
+from facechain.gan.real_faces.datasets import Pixels
 from support.api_thread import ApiThread
 from support.batch_folders import write_batch_folder
 from support.chain import make_genesis
@@ -50,7 +50,7 @@ def produced(
 
 def rendered(path: Path, count: int = 4, generator: Path | None = None) -> Path:
     """A batch of a generator file, or of the generator that comes with the package."""
-    from facechain.gan.faces.load_generator import open_generator
+    from facechain.gan.models.generators.load_generator import open_generator
 
     return batch_of(path, faces_of(generator, count), model=open_generator(generator)[0].digest)
 
@@ -58,9 +58,9 @@ def rendered(path: Path, count: int = 4, generator: Path | None = None) -> Path:
 @cache
 def faces_of(generator: Path | None, count: int, *, first_way: bool = False) -> Pixels:
     """Return a generator's first faces. Callers share the array, and must not change it."""
-    from facechain.gan.device import open_device  # here, since most users of this module need no torch
-    from facechain.gan.faces.generation import Renderer
-    from facechain.gan.faces.load_generator import open_generator
+    from facechain.gan.base.device import open_device  # here, since most users of this module need no torch
+    from facechain.gan.models.generators.generation import Renderer
+    from facechain.gan.models.generators.load_generator import open_generator
 
     loaded, _ = open_generator(generator)
     cpu = open_device("cpu", bf16=False)

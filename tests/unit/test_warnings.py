@@ -5,7 +5,7 @@ import warnings
 
 import pytest
 
-CLUSTERS = "facechain.gan.clusters.files"
+CLUSTERS = "facechain.gan.producing.clusters.files"
 
 
 def warn(category: type[Warning], module: str, text: str = "as a package would") -> None:

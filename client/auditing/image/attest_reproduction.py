@@ -1,6 +1,6 @@
 """Builds an attestation: a statement in which an auditor confirms having reproduced a registered image.
 
-The caller generates the image again, with `gan.faces.regenerate_image`. This module checks that the image's
+The caller generates the image again, with `gan.models.generators.regenerate_image`. This module checks that the image's
 registration is valid.
 """
 

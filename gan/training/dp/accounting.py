@@ -19,8 +19,8 @@ from opacus.accountants.analysis.gdp import delta_eps_mu, eps_from_mu
 from opacus.accountants.utils import get_noise_multiplier
 from scipy.optimize import brentq
 
-from facechain.gan.errors import PrivacyError
-from facechain.gan.model.config import MAX_NOISE, PrivacyConfig
+from facechain.gan.base.errors import PrivacyError
+from facechain.gan.models.config import MAX_NOISE, PrivacyConfig
 
 from .group_privacy import ROUNDING_PER_STEP
 

@@ -6,8 +6,8 @@ adjusted configuration.
 
 from dataclasses import replace
 
-from facechain.gan.errors import ConfigError
-from facechain.gan.model.config import Family, Init, LossConfig, LossKind, TrainingConfig
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.models.config import Family, Init, LossConfig, LossKind, TrainingConfig
 
 
 def private_recipe(config: TrainingConfig) -> TrainingConfig:

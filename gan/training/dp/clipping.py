@@ -19,7 +19,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 from torch.nn.grad import conv2d_weight
 
-from facechain.gan.errors import ConfigError
+from facechain.gan.base.errors import ConfigError
 
 STABLE: Final = 1e-6
 """Added to gradient norms to avoid dividing by zero, as in Opacus, PyTorch's library for private training."""

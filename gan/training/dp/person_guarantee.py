@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from facechain.consensus.audit.privacy_claims import NOT_COVERED, epsilon_warning
-from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.identities import PeopleRule, PeopleSource
-from facechain.gan.data.person_folders import guess_warning
-from facechain.gan.model.config import PrivacyUnit
+from facechain.gan.models.config import PrivacyUnit
+from facechain.gan.real_faces.datasets import FaceSet
+from facechain.gan.real_faces.identities import PeopleRule, PeopleSource
+from facechain.gan.real_faces.person_folders import guess_warning
 
 PEOPLE: Final = "dp_people"
 """Name of the field in a training run's provenance record that says how people were identified.

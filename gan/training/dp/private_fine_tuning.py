@@ -21,10 +21,10 @@ from facechain.consensus.audit.privacy_claims import (
     PRIVATE_CHOICES,
     PUBLIC_DATA,
 )
-from facechain.gan.data.datasets import FaceSet
-from facechain.gan.device import Device
-from facechain.gan.errors import PrivacyError
-from facechain.gan.model.config import TrainingConfig
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import PrivacyError
+from facechain.gan.models.config import TrainingConfig
+from facechain.gan.real_faces.datasets import FaceSet
 from facechain.gan.training.fine_tune_on_feature_sums import SENSITIVITY, AdaptingTrainer
 
 from .accounting import ANALYTIC_ACCOUNTANT, check_delta, single_release_epsilon, single_release_noise

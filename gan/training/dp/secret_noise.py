@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 from numpy.typing import NDArray
 from torch import Tensor
 
-from facechain.gan.errors import PrivacyError
+from facechain.gan.base.errors import PrivacyError
 from facechain.media.dataset.secret_files import SECRET_START
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders

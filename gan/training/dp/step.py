@@ -28,11 +28,11 @@ from facechain.consensus.audit.privacy_claims import (
     PER_RECORD,
     PRIVATE_CHOICES,
 )
-from facechain.gan.data.datasets import HALF_RANGE, FaceSet
-from facechain.gan.device import Device
-from facechain.gan.errors import CheckpointError, ConfigError, PrivacyError
-from facechain.gan.model.checkpoints import newest_state
-from facechain.gan.model.config import PrivacyUnit, TrainingConfig
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import CheckpointError, ConfigError, PrivacyError
+from facechain.gan.models.checkpoints import newest_state
+from facechain.gan.models.config import PrivacyUnit, TrainingConfig
+from facechain.gan.real_faces.datasets import HALF_RANGE, FaceSet
 from facechain.gan.training.distributed import ProcessGroup
 from facechain.gan.training.step import FLIPPED, Trainer, derive, shifted
 

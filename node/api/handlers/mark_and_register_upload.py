@@ -30,7 +30,7 @@ from facechain.node.api.base.parameters import (
     read_hash,
 )
 from facechain.node.api.base.route_types import Query
-from facechain.system.role_advice import cautious_grant_advice
+from facechain.node.base.role_advice import cautious_grant_advice
 
 from .register_images import DISCLOSE, disclosed_in, sender_of
 from .server_config_and_context import ApiContext, context_of

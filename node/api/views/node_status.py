@@ -9,10 +9,10 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.image_not_found_response import has_waiting_batches
 from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreFailure
 from facechain.node.base.clock_health import ClockTrouble
+from facechain.node.base.role_advice import mining_role_advice
 from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
 from facechain.node.mining.catch_up import WAITING
 from facechain.node.settings.genesis_file import GenesisDocument
-from facechain.system.role_advice import mining_role_advice
 
 from .blocks import JsonObject
 from .equivocations import counts_view

@@ -11,8 +11,8 @@ from functools import partial
 import cv2
 import numpy as np
 
-from facechain.gan.anonymizer_training.training_data import open_split, read_attributes
-from facechain.gan.faces.contact_sheets import sample_grid
+from facechain.gan.models.generators.contact_sheets import sample_grid
+from facechain.gan.research.anonymizer_training.training_data import open_split, read_attributes
 from facechain.media.faces.alignment import LANDMARKS
 from facechain.media.faces.crop_geometry_and_attributes import MASK, SIDE
 

@@ -12,8 +12,8 @@ import cv2
 import numpy as np
 import torch
 
-from facechain.gan.metrics.dinov2 import open_dinov2
-from facechain.gan.metrics.frechet import frechet_distance
+from facechain.gan.measuring.metrics.dinov2 import open_dinov2
+from facechain.gan.measuring.metrics.frechet import frechet_distance
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.faces.crop_geometry_and_attributes import AGE, AGE_GROUPS, MALE
 

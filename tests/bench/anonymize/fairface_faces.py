@@ -5,13 +5,13 @@ from itertools import islice
 
 import numpy as np
 
-from facechain.gan.anonymizer_training.training_data import VALIDATION_SHARE
-from facechain.gan.data.fairface import (
+from facechain.gan.real_faces.fairface import (
     LabelledImage,
     fills_image,
     find_landmarks,
     read_fairface,
 )
+from facechain.gan.research.anonymizer_training.training_data import VALIDATION_SHARE
 from facechain.media.anonymization.replacement import Action, Treatment, apply_treatments
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import SIDE

@@ -4,8 +4,8 @@ import numpy as np
 from scipy.spatial.distance import cdist
 from scipy.stats import binomtest
 
-from facechain.gan.model.face_embedding import CELEBA_CROP, FaceEmbedding
-from facechain.gan.recognition.onnx_recognizer import OnnxRecognizer
+from facechain.gan.models.face_embedding import CELEBA_CROP, FaceEmbedding
+from facechain.gan.models.recognition.onnx_recognizer import OnnxRecognizer
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import SIDE
 

@@ -7,23 +7,23 @@ from functools import cache
 import numpy as np
 from anonymize.cache import cached
 
-from facechain.gan.data.datasets import FaceSet, open_dataset, split_by_identity
-from facechain.gan.data.decode_image import decode_image
-from facechain.gan.data.fairface import find_landmarks, read_fairface
-from facechain.gan.device import open_device
-from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.faces.onnx_generator import OnnxRenderer
-from facechain.gan.faces.portrait_options import PortraitOptions, portrait_codes
-from facechain.gan.model.portrait_code import SIDE
-from facechain.gan.portrait_training.labels import (
+from facechain.gan.base.device import open_device
+from facechain.gan.measuring.portraits.labels import (
     KEPT_SHARE,
     TIGHT_FRAMING,
     attributes_of,
     choose_photographs,
     read_labels,
 )
-from facechain.gan.portrait_training.measurements import measure_faces
-from facechain.gan.portrait_training.run import open_labels
+from facechain.gan.measuring.portraits.measurements import measure_faces
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.models.generators.onnx_generator import OnnxRenderer
+from facechain.gan.models.generators.portrait_options import PortraitOptions, portrait_codes
+from facechain.gan.models.portrait_code import SIDE
+from facechain.gan.real_faces.datasets import FaceSet, open_dataset, split_by_identity
+from facechain.gan.real_faces.decode_image import decode_image
+from facechain.gan.real_faces.fairface import find_landmarks, read_fairface
+from facechain.gan.research.portrait_training.run import open_labels
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.media.anonymization import open_detector
 from facechain.media.faces.alignment import LANDMARKS

@@ -13,10 +13,10 @@ from anonymize.judges import inner_face_features
 from anonymize.recognizers import FALSE_MATCH_RATE
 from scipy.spatial.distance import cdist, pdist
 
-from facechain.gan.metrics.frechet import frechet_distance
-from facechain.gan.model.face_embedding import FaceEmbedding
-from facechain.gan.model.portrait_code import ATTRIBUTES, COLUMNS
-from facechain.gan.recognition.onnx_recognizer import OnnxRecognizer
+from facechain.gan.measuring.metrics.frechet import frechet_distance
+from facechain.gan.models.face_embedding import FaceEmbedding
+from facechain.gan.models.portrait_code import ATTRIBUTES, COLUMNS
+from facechain.gan.models.recognition.onnx_recognizer import OnnxRecognizer
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import SIDE, to_pixels
 

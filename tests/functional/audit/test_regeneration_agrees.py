@@ -9,9 +9,9 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import find_generator, open_any_generator
-from facechain.gan.faces.regenerate_image import RegisteredImage, regenerate
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import find_generator, open_any_generator
+from facechain.gan.models.generators.regenerate_image import RegisteredImage, regenerate
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
 from facechain.media.watermark.interface import BuiltInWatermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
@@ -27,7 +27,7 @@ OWN = ("--regenerate", "--generator", "own.onnx")
 def produce(image_node, tmp_path, monkeypatch, capsys):
     """Return a function that publishes three images from a machine that rounds differently, and returns their link."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     write_generator(Path("own.onnx"))
     render = Renderer.render_micro_batch
 

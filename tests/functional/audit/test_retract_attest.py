@@ -11,7 +11,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.gan.faces.load_generator import EARLIER, open_generator
+from facechain.gan.models.generators.load_generator import EARLIER, open_generator
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER

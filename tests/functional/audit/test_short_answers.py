@@ -89,7 +89,7 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     ],
 )
 def test_other_ways_to_produce(answer, monkeypatch, options, start, part):
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     answer(f"produce --variety low --count 2 --out out --key sam {options}", 12, start, TERMS, part)
 
 

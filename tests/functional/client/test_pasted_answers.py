@@ -8,7 +8,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import read_key
-from facechain.gan.faces.contact_sheets import HASH_DIGITS
+from facechain.gan.models.generators.contact_sheets import HASH_DIGITS
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, SUBMITTER
 from support.commands import output

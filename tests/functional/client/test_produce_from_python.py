@@ -12,7 +12,7 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.client import NodeClient
 from facechain.gan import produce
-from facechain.gan.errors import ConfigError
+from facechain.gan.base.errors import ConfigError
 from facechain.media.marks import CropsRefusedError
 from facechain.media.marks.origin_label import OriginLabel
 from support.chain import SUBMITTER

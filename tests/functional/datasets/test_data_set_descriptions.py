@@ -16,7 +16,7 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.client import NodeClient
-from facechain.gan.faces.load_generator import ASSETS
+from facechain.gan.models.generators.load_generator import ASSETS
 from facechain.media.dataset.card import DataCard, add_registration, set_title, write_card
 from facechain.media.dataset.registration_file import FolderRegistration
 from facechain.media.dataset.table import read_metadata, write_metadata

@@ -23,7 +23,7 @@ FACES, PROOF = Path("faces"), Path("faces/batch.fcproof")
 @pytest.fixture(autouse=True)
 def _in_a_folder(image_node, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
 
 
 def fetch(batch, folder=FACES):

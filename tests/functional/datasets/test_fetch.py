@@ -19,7 +19,7 @@ from facechain.client import AsyncNodeClient, CheckFailedError, NodeClient
 from facechain.client.submitting import planning
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Records
-from facechain.gan.faces.load_generator import ASSETS
+from facechain.gan.models.generators.load_generator import ASSETS
 from facechain.media.dataset.card import FAIRFACE_CREDIT
 from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata, write_metadata

@@ -67,7 +67,7 @@ def publish_every_kind(capsys, lab):
 def test_every_kind_of_set_outlives_the_lab(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("FACECHAIN_API", raising=False)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     output(capsys, *INIT.split())
     genesis = Path(shutil.copy("lab/genesis.json", tmp_path))
 

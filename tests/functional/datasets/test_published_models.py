@@ -25,8 +25,8 @@ from facechain.consensus.audit.model_terms import FROM_PORTRAITS_TERMS, PORTRAIT
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
-from facechain.gan.batch.only_copy import BatchContents
-from facechain.gan.provenance_records import make_record, read_stages, write_stages
+from facechain.gan.base.provenance_records import make_record, read_stages, write_stages
+from facechain.gan.producing.only_copy import BatchContents
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.published_model import PublishedModel
 from support.chain import PRODUCER, SUBMITTER
@@ -47,7 +47,7 @@ OWN = f"{PRODUCE} --generator own.onnx"
 def said(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command line, and returns its messages followed by its result."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
     write_generator(Path("own.onnx"))
 
@@ -297,7 +297,7 @@ def test_earlier_run_and_card_without_the_inherited_credit_stay_valid(said, monk
 
     write_records("lab", {"start_sha256": PORTRAITS_GENERATOR})
     with monkeypatch.context() as patch:
-        patch.setattr("facechain.gan.batch.produce.write_clustering", stop)
+        patch.setattr("facechain.gan.producing.produce.write_clustering", stop)
         said(f"{OWN} --out batch", 130)
     (path,) = Path().glob("*batch*/run.json")
     saved = json.loads(path.read_text())

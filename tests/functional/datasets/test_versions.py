@@ -352,7 +352,7 @@ def test_pruned_batch_is_guarded_by_its_waiting_version(publish, image_node, cap
 
 
 def test_produced_folder_remembers_its_predecessor(publish, image_node, capsys, monkeypatch):
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     first = publish(faces(1), "One")
     making = ("produce", "--count", "2", "--cluster-by", "pixels", "--key", "sam", "--title", "Two")
     assert failure(capsys, *making, "--replaces", first["link"], "--batches", "2")[0] == 3

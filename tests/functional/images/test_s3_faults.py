@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from facechain.client import AsyncNodeClient, read_link
-from facechain.gan.batch.imagestore import ImageStore
-from facechain.gan.errors import ImageStoreError
+from facechain.gan.base.errors import ImageStoreError
+from facechain.gan.producing.imagestore import ImageStore
 from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.anonymization.anonymization_json import AnonymizationRecord
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex

@@ -8,8 +8,8 @@ import pytest
 
 from facechain.client import AsyncNodeClient, UnreachableError
 from facechain.consensus.base.hashing import sha256
-from facechain.gan.batch.imagestore import ImageStore
-from facechain.gan.errors import ImageStoreError
+from facechain.gan.base.errors import ImageStoreError
+from facechain.gan.producing.imagestore import ImageStore
 from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of

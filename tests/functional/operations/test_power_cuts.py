@@ -33,6 +33,8 @@ def test_cuts_lose_nothing_and_the_commands_finish():
 
 
 def test_a_missing_sync_is_noticed():
-    done, result = check_power("--cuts=1", "--only=produce-offline", "--without-sync=gan/batch/imagestore.py")
+    done, result = check_power(
+        "--cuts=1", "--only=produce-offline", "--without-sync=gan/producing/imagestore.py"
+    )
     assert (done.returncode, result["lost"]) == (1, 1), done.stderr
     assert "images/store/" in done.stderr

@@ -14,7 +14,7 @@ import pytest
 from facechain.cli.testnet import face_producer
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from facechain.gan.batch.rounds import RoundsFolder
+from facechain.gan.producing.rounds import RoundsFolder
 from facechain.system.processes import wait_for_end
 from support.commands import failure
 from support.node_processes import error_line, run_command

@@ -20,7 +20,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.statement import seed_commitment
-from facechain.gan.batch import imagestore, only_copy, rounds
+from facechain.gan.producing import imagestore, only_copy, rounds
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.node import http_server
 from facechain.node.api.base.error_responses import ApiProblem
@@ -197,7 +197,7 @@ def world(image_node, data_dir, tmp_path, monkeypatch, capsys):
     built_in = write_portraits(Path("portraits.onnx")).read_bytes()
     monkeypatch.setattr(only_copy, "is_provable", {hashlib.sha256(built_in).hexdigest()}.__contains__)
     monkeypatch.setattr(
-        "facechain.gan.batch.produce.write_clustering", lambda *_: None
+        "facechain.gan.producing.produce.write_clustering", lambda *_: None
     )  # charts take a second
     output(capsys, "certificate", "new", "Lab")
     world = World(image_node, data_dir)

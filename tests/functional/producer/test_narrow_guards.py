@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.faces import generation
-from facechain.gan.model.latents import latent_batch
+from facechain.gan.models.generators import generation
+from facechain.gan.models.latents import latent_batch
 from facechain.media.anonymization.anonymization_json import FORMAT as ANONYMIZATION_FORMAT
 from support.cluster_charts import skip_charts
 from support.commands import failure, output

@@ -32,9 +32,9 @@ WAYS = (
 @pytest.fixture
 def said(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
-    monkeypatch.setattr("facechain.gan.metrics.evaluate.measure_speed", lambda *_: ())
+    monkeypatch.setattr("facechain.gan.measuring.metrics.evaluate.measure_speed", lambda *_: ())
     write_folder(made_faces(people=40, per_person=1), Path("faces"))
 
     def command(line, code=0):

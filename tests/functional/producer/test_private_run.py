@@ -13,9 +13,9 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.metrics.merge_evaluations import evaluation_folder
-from facechain.gan.provenance_records import make_details, read_stages, write_stages
+from facechain.gan.base.provenance_records import make_details, read_stages, write_stages
+from facechain.gan.measuring.metrics.merge_evaluations import evaluation_folder
+from facechain.gan.real_faces.datasets import open_dataset
 from support.faces import made_faces, write_folder
 from support.folder_trees import zipped
 from support.portrait_batches import checkpoint
@@ -30,9 +30,9 @@ SECRET = ("run/secret/", "run/operator-only/", "faces/")
 def said(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command line among 240 faces, and returns all that it printed."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
-    monkeypatch.setattr("facechain.gan.metrics.evaluate.measure_speed", lambda *_: ())
+    monkeypatch.setattr("facechain.gan.measuring.metrics.evaluate.measure_speed", lambda *_: ())
     write_folder(made_faces(people=120, per_person=2), Path("faces"))
 
     def command(line, code=0):

@@ -13,8 +13,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.testnet.process import clean_environment
-from facechain.gan.device import open_device
-from facechain.gan.model.presets import TINY
+from facechain.gan.base.device import open_device
+from facechain.gan.models.presets import TINY
 from facechain.gan.training.train_generator import TrainingRun
 from support.deadline import wait_until
 from support.faces import made_faces, write_zip

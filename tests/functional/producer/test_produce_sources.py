@@ -13,9 +13,15 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS, model_terms
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import ASSETS, BUILT_IN, EARLIER, file_digest, open_any_generator
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import (
+    ASSETS,
+    BUILT_IN,
+    EARLIER,
+    file_digest,
+    open_any_generator,
+)
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
 from support.commands import failure, output, report

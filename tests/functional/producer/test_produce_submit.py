@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.faces.load_generator import ASSETS
+from facechain.gan.models.generators.load_generator import ASSETS
 from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread

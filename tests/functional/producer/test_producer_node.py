@@ -24,7 +24,7 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.upkeep import pruning as outbox_pruning
 from facechain.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.consensus.payloads import Retract
-from facechain.gan.batch import imagestore, rounds
+from facechain.gan.producing import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
 from facechain.node.keys.keystore import Keystore
 from facechain.system.data_dir import DataDir
@@ -56,7 +56,7 @@ def clock(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
     write_portraits(Path("p.onnx"))
     monkeypatch.setattr(
-        "facechain.gan.batch.produce.write_clustering", lambda *_: None
+        "facechain.gan.producing.produce.write_clustering", lambda *_: None
     )  # charts take a second
     clock = Clock()
     timed = partial(rounds.ProducerNode, sleep=clock.sleep, clock=lambda: sum(clock.pauses))
@@ -163,7 +163,7 @@ def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, 
 def test_failed_tries_leave_no_marked_images_in_the_store(produce, clock, data_dir, capsys):
     output(capsys, "certificate", "new", "Lab")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("facechain.gan.batch.produce.write_records", disk_full)
+        patch.setattr("facechain.gan.producing.produce.write_records", disk_full)
         clock.actions = [patch.undo]
         assert len(produce("--batches", "1", "--mark")[0]) == len(clock.pauses) == 1
     assert sorted(path.name for path in data_dir.glob("images/*/*")) == written()

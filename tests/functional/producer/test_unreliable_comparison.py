@@ -23,7 +23,7 @@ PRODUCE = (
 
 def test_it_is_refused_unless_disclosed_and_readers_are_told(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     write_faces(Path("set"), crops()[:4])
     write_faces(Path("real"), map(wide_frame, crops()))
     assert run(f"{PRODUCE} --yes".split()) == 5

@@ -39,7 +39,7 @@ FILE = Path("ours/1.png")
 def lab(data_dir, tmp_path, monkeypatch):
     """A node that holds images, and registers uploads for the token `lab.uploader`."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     tokens, registrar = Tokens(data_dir / "tokens"), partial(register, data_dir=DataDir(root=data_dir))
     with ApiThread(make_genesis(), objects=tmp_path / "objects", tokens=tokens, register=registrar) as node:
         node.node.blocks_after_submit = 1

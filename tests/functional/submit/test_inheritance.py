@@ -99,7 +99,7 @@ def test_version_of_an_unknown_batch_is_not_saved_without_a_node(first, capsys, 
 
 
 def test_produced_version_inherits_and_stays_private(capsys, monkeypatch):
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     write_tree("ours", {"0.png": image(0)})
     first = output(capsys, *PLAIN, *STATED, "--private")["batch"]
     write_tree("more", {f"{number}.png": image(30 + number) for number in range(2)})

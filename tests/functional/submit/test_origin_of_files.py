@@ -14,7 +14,7 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.client import ClientError, NodeClient
 from facechain.client.base.low_level_client import NodeApi
-from facechain.gan.privacy.pair_sheet import write_pair_sheet
+from facechain.gan.measuring.privacy.pair_sheet import write_pair_sheet
 from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.dataset.layout import MEDOIDS_FILE
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label

@@ -14,15 +14,15 @@ from facechain.client import NodeClient
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.client.submitting.planning import read_request
 from facechain.client.submitting.request import SubmitRequest
-from facechain.gan.anonymizer_training.train_and_export import _write_samples
-from facechain.gan.anonymizer_training.training import Plan
-from facechain.gan.anonymizer_training.training_data import Examples
-from facechain.gan.device import open_device
-from facechain.gan.model.checkpoints import save_state
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
-from facechain.gan.model.presets import TINY
-from facechain.gan.portrait_training import labels
-from facechain.gan.privacy.pair_sheet import write_pair_sheet
+from facechain.gan.base.device import open_device
+from facechain.gan.measuring.portraits import labels
+from facechain.gan.measuring.privacy.pair_sheet import write_pair_sheet
+from facechain.gan.models.checkpoints import save_state
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.models.presets import TINY
+from facechain.gan.research.anonymizer_training.train_and_export import _write_samples
+from facechain.gan.research.anonymizer_training.training import Plan
+from facechain.gan.research.anonymizer_training.training_data import Examples
 from facechain.gan.training.train_generator import TrainingRun
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.review.decisions import encode_decisions

@@ -22,7 +22,7 @@ PRODUCE = ("produce", "--count", "2", "--cluster-by", "pixels", "--out", "out", 
 @pytest.fixture(autouse=True)
 def _in_a_folder(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
 
 
 @pytest.fixture
@@ -111,7 +111,7 @@ def test_card_shows_the_registered_title_as_text_with_its_author(image_node, cap
 
 def hide_pytorch(patch):
     patch.setitem(sys.modules, "torch", None)
-    patch.delitem(sys.modules, "facechain.gan.model.checkpoints", raising=False)
+    patch.delitem(sys.modules, "facechain.gan.models.checkpoints", raising=False)
 
 
 def test_stopped_run_keeps_its_generator_and_may_lose_its_title(image_node, capsys, silent, monkeypatch):

@@ -120,7 +120,7 @@ def test_images_in_inner_archives_and_a_single_image(capsys, upload):
 
 
 def test_labels_and_model_return_and_a_copy_without_the_model_is_incomplete(capsys, upload, monkeypatch):
-    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
     write_generator(Path("own.onnx"))
     options = (
         "--generator",

@@ -11,14 +11,14 @@ import pytest
 import torch
 from opacus.accountants.analysis import rdp
 
-from facechain.gan.device import Device, open_device
-from facechain.gan.errors import CheckpointError
-from facechain.gan.model import resnet_weights, vision_transformer
-from facechain.gan.model.checkpoints import LoadedGenerator, load_generator
-from facechain.gan.model.efficientnet_features import PooledFeatures
-from facechain.gan.model.face_embedding import FaceEmbedding
-from facechain.gan.model.presets import TINY
-from facechain.gan.plots import loss_curves
+from facechain.gan.base.device import Device, open_device
+from facechain.gan.base.errors import CheckpointError
+from facechain.gan.base.plots import loss_curves
+from facechain.gan.models import resnet_weights, vision_transformer
+from facechain.gan.models.checkpoints import LoadedGenerator, load_generator
+from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.face_embedding import FaceEmbedding
+from facechain.gan.models.presets import TINY
 from facechain.gan.training import fine_tune_on_feature_sums, moment_matching, train_generator
 from facechain.gan.training.train_generator import TrainingRun
 from support.faces import made_faces

@@ -13,10 +13,10 @@ from facechain.cli.production.cluster_faces import cluster
 from facechain.cli.production.generate import generate
 from facechain.cli.production.produce import produce
 from facechain.cli.testnet.process import clean_environment
-from facechain.gan.device import CHOICES
-from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.model.checkpoints import newest_state
-from facechain.gan.model.presets import PRESETS
+from facechain.gan.base.device import CHOICES
+from facechain.gan.models.checkpoints import newest_state
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.models.presets import PRESETS
 from facechain.gan.training.run_lock import lock_run_folder
 from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
 from facechain.media.marks.mark_summary import read_marks

@@ -7,9 +7,9 @@ import pytest
 
 from facechain.client.auditing.trust.header_chain import HeaderChain
 from facechain.client.base.errors import UsageError
-from facechain.gan.model.checkpoints import load_generator
-from facechain.gan.privacy.report import data_of_run
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.measuring.privacy.report import data_of_run
+from facechain.gan.models.checkpoints import load_generator
 from facechain.gan.training.resumed_settings import read_resumed_settings
 from facechain.system.errors import ExplainedError
 

@@ -9,14 +9,14 @@ import pytest
 from fsspec.registry import _registry as loaded_file_systems
 
 from facechain.cli.errors import ExitCode
-from facechain.gan.batch.imagestore import ImageStore
-from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
-from facechain.gan.clusters.files import write_umap
-from facechain.gan.clusters.kmeans import KMeansBackend, find_centroids
-from facechain.gan.errors import MissingPackageError
-from facechain.gan.metrics.extractors import Dinov2Small, DlibFace, InceptionV3
-from facechain.gan.metrics.frechet import open_extractor
-from facechain.gan.model.perceptual_discriminator import FrozenFeatures
+from facechain.gan.base.errors import MissingPackageError
+from facechain.gan.measuring.metrics.extractors import Dinov2Small, DlibFace, InceptionV3
+from facechain.gan.measuring.metrics.frechet import open_extractor
+from facechain.gan.models.perceptual_discriminator import FrozenFeatures
+from facechain.gan.producing.clusters.clustering import ClusteringOptions, cluster_images
+from facechain.gan.producing.clusters.files import write_umap
+from facechain.gan.producing.clusters.kmeans import KMeansBackend, find_centroids
+from facechain.gan.producing.imagestore import ImageStore
 from facechain.system.workers.ray_cluster import connected
 
 SEED = bytes(32)

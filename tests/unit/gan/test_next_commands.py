@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.metrics import frechet
+from facechain.gan.measuring.metrics import frechet
 from support.commands import output
 from support.faces import made_faces, write_zip
 

@@ -9,14 +9,14 @@ import torch
 from torch import distributed
 
 from facechain.cli.main import run
-from facechain.gan.batch.source import BatchSource
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.device import DeviceError, open_device
-from facechain.gan.errors import ConfigError
-from facechain.gan.faces.load_generator import open_any_generator
-from facechain.gan.metrics.extractors import open_network
-from facechain.gan.portrait_training.run import PortraitRun, open_labels
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.device import DeviceError, open_device
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.measuring.metrics.extractors import open_network
+from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.producing.source import BatchSource
+from facechain.gan.real_faces.datasets import open_dataset
+from facechain.gan.research.portrait_training.run import PortraitRun, open_labels
 from facechain.gan.training.distributed import open_group
 from support.commands import output
 from support.faces import made_faces, write_folder, write_zip
@@ -80,7 +80,7 @@ def test_a_filtered_batch_is_rendered_on_the_card_in_float32(data, run_folder, t
 
 def test_an_evaluation_runs_all_its_networks_on_the_card(data, run_folder, capsys, monkeypatch):
     monkeypatch.setattr(
-        "facechain.gan.metrics.evaluate.measure_speed", lambda *_: []
+        "facechain.gan.measuring.metrics.evaluate.measure_speed", lambda *_: []
     )  # it only renders, for seconds
     with pretend_cuda() as machine:
         output(

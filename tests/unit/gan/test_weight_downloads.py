@@ -6,9 +6,9 @@ import socket
 import huggingface_hub.constants
 import pytest
 
-from facechain.gan.errors import CheckpointError
-from facechain.gan.metrics import dinov2
-from facechain.gan.model import resnet_weights, vision_transformer
+from facechain.gan.base.errors import CheckpointError
+from facechain.gan.measuring.metrics import dinov2
+from facechain.gan.models import resnet_weights, vision_transformer
 
 
 @pytest.fixture(autouse=True)

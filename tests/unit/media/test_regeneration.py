@@ -2,8 +2,8 @@
 
 import pytest
 
-from facechain.gan.faces.generation import Renderer
-from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.models.generators.generation import Renderer
+from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.media.portraits.options import PortraitOptions
 from facechain.media.portraits.recipe import PortraitRecipe
 from facechain.media.regeneration import render_portrait_group

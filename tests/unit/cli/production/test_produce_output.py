@@ -11,7 +11,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.production import produce_progress
-from facechain.gan.batch import imagestore, store_space
+from facechain.gan.producing import imagestore, store_space
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.onnx_generators import write_generator

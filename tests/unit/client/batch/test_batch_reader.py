@@ -19,8 +19,8 @@ from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import NO_CLUSTER
-from facechain.gan.batch.folder import BatchFacts, encode_images
-from facechain.gan.provenance_records import StageRecord, write_stages
+from facechain.gan.base.provenance_records import StageRecord, write_stages
+from facechain.gan.producing.folder import BatchFacts, encode_images
 from facechain.media.files import nested_archives
 from support.batch_folders import write_batch_folder
 from support.registry import make_png

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.metrics import record_run_quality
-from facechain.gan.model.checkpoints import newest_state
+from facechain.gan.measuring.metrics import record_run_quality
+from facechain.gan.models.checkpoints import newest_state
 from facechain.gan.training import loop, train_generator
 from facechain.gan.training.run_lock import lock_run_folder
 from facechain.gan.training.step import Trainer

@@ -1,7 +1,7 @@
 import numpy as np
 import pytest
 
-from facechain.gan.errors import TrainingDivergedError
+from facechain.gan.base.errors import TrainingDivergedError
 from facechain.gan.training.collapse import CollapseWatch, Distinctness, variety
 from support.faces import made_faces
 

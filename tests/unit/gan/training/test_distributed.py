@@ -13,8 +13,8 @@ import pytest
 import torch
 
 from facechain.cli.main import run
-from facechain.gan.errors import ConfigError
-from facechain.gan.model.checkpoints import load_state, newest_state, state_tensors
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.models.checkpoints import load_state, newest_state, state_tensors
 from facechain.gan.training.distributed import ALONE, ProcessGroup, open_group
 from facechain.gan.training.train_generator import read_stats
 from support.deadline import wait_until

@@ -12,13 +12,13 @@ from opacus.accountants import PRVAccountant
 from facechain.cli.output_formatting.model_privacy_summary import privacy_line
 from facechain.cli.production.train import train
 from facechain.consensus.audit.privacy_claims import epsilon_warning
-from facechain.gan.data.datasets import open_dataset
-from facechain.gan.errors import ConfigError, PrivacyError
-from facechain.gan.model.checkpoints import load_state, save_state
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
-from facechain.gan.model.presets import TINY
-from facechain.gan.privacy.report import ReportOptions, report_on
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.errors import ConfigError, PrivacyError
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.measuring.privacy.report import ReportOptions, report_on
+from facechain.gan.models.checkpoints import load_state, save_state
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.models.presets import TINY
+from facechain.gan.real_faces.datasets import open_dataset
 from facechain.gan.training.dp.accounting import single_release_epsilon, single_release_noise
 from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import Secret

@@ -3,13 +3,13 @@ from dataclasses import replace
 import pytest
 import torch
 
-from facechain.gan.errors import ConfigError, DatasetError
-from facechain.gan.metrics.frechet import frechet_distance
-from facechain.gan.model.checkpoints import load_state, save_state
-from facechain.gan.model.config import LossConfig, LossKind, PrivacyConfig, PrivacyUnit
-from facechain.gan.model.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
-from facechain.gan.model.efficientnet_features import PooledFeatures
-from facechain.gan.model.presets import TINY
+from facechain.gan.base.errors import ConfigError, DatasetError
+from facechain.gan.measuring.metrics.frechet import frechet_distance
+from facechain.gan.models.checkpoints import load_state, save_state
+from facechain.gan.models.config import LossConfig, LossKind, PrivacyConfig, PrivacyUnit
+from facechain.gan.models.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
+from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.presets import TINY
 from facechain.gan.training.frechet_loss import GaussianTransport, GeneratedMoments, RealMoments
 from facechain.gan.training.moment_matching import MatchingTrainer
 from support.faces import made_faces

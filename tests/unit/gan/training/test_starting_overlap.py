@@ -6,11 +6,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from facechain.gan.data.datasets import open_dataset, split_by_identity
-from facechain.gan.errors import PrivacyError
-from facechain.gan.model.checkpoints import load_generator, save_generator
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
-from facechain.gan.model.presets import TINY
+from facechain.gan.base.errors import PrivacyError
+from facechain.gan.models.checkpoints import load_generator, save_generator
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.models.presets import TINY
+from facechain.gan.real_faces.datasets import open_dataset, split_by_identity
 from facechain.gan.training.starting_weights import open_start
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE, TrainingRun
 from support.faces import made_faces, write_zip

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 import torch
 
-from facechain.gan.device import Device
-from facechain.gan.errors import CheckpointError, ConfigError
-from facechain.gan.model.config import TrainingConfig
-from facechain.gan.model.presets import PPSA_PLUS, TINY
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import CheckpointError, ConfigError
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.models.config import TrainingConfig
+from facechain.gan.models.presets import PPSA_PLUS, TINY
 from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.starting_weights import StartingWeights, open_start
 from facechain.gan.training.step import Trainer

@@ -9,12 +9,12 @@ import torch
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.device import Device
-from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
-from facechain.gan.model import winograd
-from facechain.gan.model.checkpoints import checkpoint_folder, load_generator
-from facechain.gan.model.presets import PPSA_PAPER, R3_ATTN_32, TINY
-from facechain.gan.provenance_records import read_stages
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
+from facechain.gan.base.provenance_records import read_stages
+from facechain.gan.models import winograd
+from facechain.gan.models.checkpoints import checkpoint_folder, load_generator
+from facechain.gan.models.presets import PPSA_PAPER, R3_ATTN_32, TINY
 from facechain.gan.training.step import Trainer, shifted
 from facechain.gan.training.train_generator import TrainingRun, read_stats
 from support.faces import made_faces

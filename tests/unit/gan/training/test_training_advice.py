@@ -15,9 +15,9 @@ import torch
 
 from facechain.cli.main import run
 from facechain.cli.production import train as train_command
-from facechain.gan.model.checkpoints import load_generator, newest_state
-from facechain.gan.model.config import override
-from facechain.gan.model.presets import PRESETS, TINY
+from facechain.gan.models.checkpoints import load_generator, newest_state
+from facechain.gan.models.config import override
+from facechain.gan.models.presets import PRESETS, TINY
 from facechain.gan.training import collapse, loop, next_run
 from facechain.gan.training.resumed_settings import read_resumed_settings
 from facechain.gan.training.step import Trainer
@@ -274,7 +274,7 @@ def test_the_first_advice_after_trouble_with_the_gpu_finishes_the_same_private_r
     with monkeypatch.context() as patch:
         patch.setattr(TrainingRun, "_samples", fail)  # right after the first checkpoint
         in_mid_run = train(capsys, *options, code=5)
-        patch.setattr("facechain.gan.device.open_device", fail)
+        patch.setattr("facechain.gan.base.device.open_device", fail)
         at_start = train(capsys, *options, "--resume", code=5)
     words = follow(in_mid_run)
     assert words == [*TRAIN, *map(str, options), "--resume"]

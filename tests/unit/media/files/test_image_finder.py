@@ -13,9 +13,9 @@ import pytest
 
 from facechain.client import UsageError
 from facechain.client.batch.batch_reader import read_batch
-from facechain.gan.data.ingest_statistics import IngestStatistics
-from facechain.gan.data.list_files import list_files
-from facechain.gan.errors import DatasetError
+from facechain.gan.base.errors import DatasetError
+from facechain.gan.real_faces.ingest_statistics import IngestStatistics
+from facechain.gan.real_faces.list_files import list_files
 from facechain.media.files import nested_archives
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, open_images
 from facechain.media.formats.identification import PNG_SIGNATURE

@@ -1,25 +1,11 @@
-"""The rules that all commands share for a table's encoding, file column and numbers."""
+"""The rules that all commands share for a table's encoding and numbers."""
 
 import io
 
 import pytest
 
 from facechain.system.files.text_decoding import UndecodableText, decode_marked_text, decode_text
-from facechain.system.files.text_tables import file_column, read_csv, typed_column
-
-
-@pytest.mark.parametrize(
-    "headings, expected",
-    [
-        (["image", "image_path"], "image_path"),
-        (["filename", "file"], "file"),
-        (["File Name", "file_name"], "file_name"),
-        (["path", "File Name"], "File Name"),
-        (["name", "city"], None),
-    ],
-)
-def test_file_column_is_chosen_by_preference(headings, expected):
-    assert file_column(headings) == expected
+from facechain.system.files.text_tables import read_csv, typed_column
 
 
 @pytest.mark.parametrize(

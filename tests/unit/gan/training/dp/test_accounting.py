@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 from scipy.stats import norm
 
-from facechain.gan.errors import PrivacyError
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.base.errors import PrivacyError
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
 from facechain.gan.training.dp import accounting
 from facechain.gan.training.dp.accounting import Mechanism, Spending, spending
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.gan.errors import ConfigError
-from facechain.gan.model.config import Init, LossConfig, LossKind
-from facechain.gan.model.presets import R3_ATTN_32, TINY
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.models.config import Init, LossConfig, LossKind
+from facechain.gan.models.presets import R3_ATTN_32, TINY
 from facechain.gan.training.dp.adjust_config import changes, check_recipe, private_recipe, with_init
 
 LOSS = LossConfig(kind=LossKind.BCE, real_label_low=1.0, fake_label_high=0.0)

@@ -11,10 +11,10 @@ from opacus.optimizers import DPOptimizer
 from torch import Tensor, nn
 from torch.nn import functional
 
-from facechain.gan.errors import ConfigError
-from facechain.gan.model.config import TrainingConfig
-from facechain.gan.model.networks import make_discriminator
-from facechain.gan.model.presets import PPSA_PAPER, PPSA_PLUS
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.models.config import TrainingConfig
+from facechain.gan.models.networks import make_discriminator
+from facechain.gan.models.presets import PPSA_PAPER, PPSA_PLUS
 from facechain.gan.training.dp.clipping import clipped_sum
 
 TINY_NORM = 1e-12

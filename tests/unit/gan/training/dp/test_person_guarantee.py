@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from facechain.consensus.audit.privacy_claims import DRAWS, NOT_COVERED, PER_RECORD
-from facechain.gan.data.datasets import FaceSet
-from facechain.gan.data.identities import PeopleRule, PeopleSource
-from facechain.gan.data.person_folders import GUESS_WARNING
-from facechain.gan.model.config import PrivacyUnit
+from facechain.gan.models.config import PrivacyUnit
+from facechain.gan.real_faces.datasets import FaceSet
+from facechain.gan.real_faces.identities import PeopleRule, PeopleSource
+from facechain.gan.real_faces.person_folders import GUESS_WARNING
 from facechain.gan.training.dp.group_privacy import group_epsilon
 from facechain.gan.training.dp.person_guarantee import (
     GUESS_UNUSED,

@@ -12,9 +12,9 @@ from facechain.consensus.audit.privacy_claims import (
     PRIVATE_CHOICES,
     PUBLIC_DATA,
 )
-from facechain.gan.errors import ConfigError, PrivacyError
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
-from facechain.gan.model.presets import TINY
+from facechain.gan.base.errors import ConfigError, PrivacyError
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.models.presets import TINY
 from facechain.gan.training.dp.accounting import (
     ANALYTIC_ACCOUNTANT,
     single_release_epsilon,

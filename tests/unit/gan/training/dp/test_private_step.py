@@ -16,10 +16,10 @@ from facechain.consensus.audit.privacy_claims import (
     PER_RECORD,
     PRIVATE_CHOICES,
 )
-from facechain.gan.errors import CheckpointError, ConfigError, PrivacyError
-from facechain.gan.model.checkpoints import CHECKPOINTS, STATE_FILE
-from facechain.gan.model.config import LossConfig, LossKind, PrivacyConfig, PrivacyUnit
-from facechain.gan.model.presets import TINY
+from facechain.gan.base.errors import CheckpointError, ConfigError, PrivacyError
+from facechain.gan.models.checkpoints import CHECKPOINTS, STATE_FILE
+from facechain.gan.models.config import LossConfig, LossKind, PrivacyConfig, PrivacyUnit
+from facechain.gan.models.presets import TINY
 from facechain.gan.training.distributed import ALONE, ProcessGroup
 from facechain.gan.training.dp.accounting import ACCOUNTANT, Mechanism, spending
 from facechain.gan.training.dp.adjust_config import private_recipe

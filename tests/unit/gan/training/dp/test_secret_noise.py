@@ -8,7 +8,7 @@ import pytest
 import torch
 from scipy import stats
 
-from facechain.gan.errors import PrivacyError
+from facechain.gan.base.errors import PrivacyError
 from facechain.gan.training.dp.secret_noise import Secret, SecretFolder, require_secret
 from facechain.media.dataset.secret_files import SECRET_START
 

@@ -10,11 +10,11 @@ import pytest
 import torch
 
 from facechain.consensus.audit.privacy_claims import epsilon_warning
-from facechain.gan.data.datasets import FaceSet
-from facechain.gan.device import Device
-from facechain.gan.errors import ConfigError
-from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, TrainingConfig
-from facechain.gan.model.presets import PRESETS, TINY
+from facechain.gan.base.device import Device
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.models.config import PrivacyConfig, PrivacyUnit, TrainingConfig
+from facechain.gan.models.presets import PRESETS, TINY
+from facechain.gan.real_faces.datasets import FaceSet
 from facechain.gan.training.dp.adjust_config import private_recipe
 from facechain.gan.training.dp.private_fine_tuning import PrivateAdaptingTrainer
 from facechain.gan.training.dp.secret_noise import Secret

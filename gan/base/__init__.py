@@ -1,0 +1,1 @@
+"""What all parts of the producer share: errors, devices, JSON files, provenance records and charts."""

@@ -1,0 +1,358 @@
+"""Render images deterministically from a generator, a seed and an index, and encode them as PNG.
+
+Floating-point results depend on how many images are computed together. The generator therefore always
+computes a fixed group of *m* images (a micro-batch), even if only one of them is wanted. Image *i* is row *i
+mod m* of micro-batch *i div m*. To keep results repeatable, each micro-batch runs in float32 on one thread.
+Several micro-batches run in parallel, as far as cores and memory allow.
+
+PyTorch is imported only for a generator that needs it, and not for one in an ONNX file.
+"""
+
+import hashlib
+import itertools
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from facechain.consensus.latent_vectors import MAX_INDEX
+from facechain.gan.base.errors import ConfigError, check_range
+from facechain.gan.base.json_files import canonical_json
+from facechain.gan.models.latents import latent_batch
+from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
+from facechain.media.dataset.layout import MANIFEST_FILE, STAGE_FILE
+from facechain.media.dataset.people import portrait_columns
+from facechain.media.dataset.table import FILE_NAME, write_metadata
+from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
+from facechain.system.files.atomic_write import write_atomically
+from facechain.system.files.synced import make_folders, sync_files
+from facechain.system.resources import spare_memory_bytes, usable_cores
+from facechain.system.workers.worker_calls import map_in_threads
+
+from .call_memory import calls_that_fit, measure_call
+from .image_workers import PIECE_PIXELS, open_workers
+from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
+from .output_folder import MANIFEST_FORMAT, kept_image, own_leftovers, present_images
+from .portrait_options import PortraitOptions, portrait_codes
+
+if TYPE_CHECKING:
+    import torch
+
+    from facechain.gan.base.device import Device
+    from facechain.gan.models.checkpoints import LoadedGenerator
+
+type AnyGenerator = LoadedGenerator | OnnxGenerator
+
+DEFAULT_MICRO_BATCH = 64
+DEFAULT_MICRO_BATCH_PIXELS = DEFAULT_MICRO_BATCH * 128 * 128
+"""Most pixels of a micro-batch whose size the user did not choose, because a generator's memory grows with them."""
+MAX_MICRO_BATCH = 4096
+GENERATION_THREADS = 1
+"""Number of CPU threads for one call of the generator.
+
+With more, PyTorch splits its sums among them, and the pixels would depend on the number of cores.
+"""
+PNG_MEDIA_TYPE = "image/png"
+NAME_DIGITS = 8
+OUTPUT_PIXEL_BYTES = 48
+"""The memory for each pixel of a micro-batch while it is rounded: four copies of three float32 values."""
+
+_FITTING_CALLS: dict[tuple[bytes, int], int] = {}
+"""How many calls fit into memory, by the generator's hash and the micro-batch size.
+
+Only a process's first measurement is valid, because later calls reuse the memory that the runtime has kept.
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageObject:
+    """The hash, size and media type of one image file, for the batch's list of files (its manifest)."""
+
+    file_hash: bytes
+    size_bytes: int
+    media_type: str = PNG_MEDIA_TYPE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WrittenImages:
+    """Summary of the images that `write_images` wrote."""
+
+    count: int
+    first: int
+    manifest_digest: bytes
+    images_per_second: float
+
+
+class Renderer:
+    """Generates images reproducibly from one generator and one seed. Each image is identified by its index.
+
+    Args:
+        loaded: the generator.
+        seed: 32 bytes that, with an image's index, determine its latent vector.
+        device: where to compute: `auto`, `cpu`, `cuda` or an open device. bfloat16 is never used.
+        micro_batch: the number of images per generator call. It must be recorded, because it can affect the
+            pixels.
+        workers: the most parallel generator calls; by default one per processor. Fewer run if memory is short,
+            and one on a GPU.
+        first_way: compute in the other way in which registered images were made (see `TorchRenderer`).
+        portraits: the people and attributes to draw. Only a portrait generator takes these options.
+    """
+
+    def __init__(
+        self,
+        loaded: AnyGenerator,
+        *,
+        seed: bytes,
+        device: Device | str,
+        micro_batch: int = DEFAULT_MICRO_BATCH,
+        workers: int | None = None,
+        first_way: bool = False,
+        portraits: PortraitOptions | None = None,
+    ) -> None:
+        check_range("the micro-batch size", micro_batch, 1, MAX_MICRO_BATCH)
+        self.seed = seed
+        self.digest = loaded.digest
+        self.micro_batch = micro_batch
+        self.portraits = portrait_options_for(loaded, portraits)
+        self._dimension = loaded.latent_dimension
+        self._generate: Callable[[Floats], Pixels]
+        self.facts: Mapping[str, str]
+        """The kind of device that computes, and the version of the library, as a generation stage records them."""
+        if isinstance(loaded, OnnxGenerator):
+            kind = device if isinstance(device, str) else device.torch_device.type
+            self._generate = onnx = OnnxRenderer(loaded, kind, micro_batch=micro_batch)
+            self.facts, self._is_one_by_one = onnx.facts, onnx.is_one_by_one
+        else:
+            from .torch_renderer import TorchRenderer
+
+            network = TorchRenderer(loaded, device, threads=GENERATION_THREADS, first_way=first_way)
+            self._generate = lambda latents: quantize(network(latents))
+            self.facts, self._is_one_by_one = network.facts, False
+        self._workers = (workers or usable_cores()) if self.facts["device"] == "cpu" else 1
+        self._call_key = loaded.digest, micro_batch
+        self._kept_bytes = loaded.trial_bytes if isinstance(loaded, OnnxGenerator) else 0
+        self.image_pixels = loaded.width * loaded.height
+        self._output_bytes = OUTPUT_PIXEL_BYTES * micro_batch * self.image_pixels
+
+    def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
+        """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
+        if list(indices) != sorted(set(indices)) or not all(0 <= i <= MAX_INDEX for i in indices):
+            raise ConfigError(
+                f"generator indices must be in ascending order between 0 and {MAX_INDEX}, but they run from "
+                f"{indices[0]} to {indices[-1]}"
+            )
+        wanted = [
+            (block, list(members))
+            for block, members in itertools.groupby(indices, lambda index: index // self.micro_batch)
+        ]
+        rendered = self._in_parallel(self._render_members, wanted)
+        for (_, members), images in zip(wanted, rendered, strict=True):
+            yield from zip(members, images, strict=True)
+
+    def _render_members(self, wanted: tuple[int, list[int]]) -> Pixels:
+        block, members = wanted
+        if self._is_one_by_one:
+            return self._generate(self._latents(members))
+        return self.render_micro_batch(block)[[index % self.micro_batch for index in members]]
+
+    def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
+        """Yield the generated images one micro-batch (the images of one generator call) at a time.
+
+        `blocks` has the numbers of the wanted micro-batches. Worker threads render the next few in advance.
+        """
+        return self._in_parallel(self.render_micro_batch, blocks)
+
+    def _in_parallel[JobT](self, render: Callable[[JobT], Pixels], jobs: Sequence[JobT]) -> Iterator[Pixels]:
+        if jobs and self._workers > 1 and self._call_key not in _FITTING_CALLS:
+            first = self._fit_to_memory(lambda: render(jobs[0]))
+            if first is not None:
+                yield first
+                jobs = jobs[1:]
+        workers = min(self._workers, _FITTING_CALLS.get(self._call_key, 1))
+        yield from map_in_threads(render, jobs, threads=workers, name="render")
+
+    def _fit_to_memory(self, first_call: Callable[[], Pixels]) -> Pixels | None:
+        """Work out how many calls fit into memory. Return the result of `first_call` if it had to be measured.
+
+        Images that are computed one by one take no more than the generator's trial images did.
+        """
+        spare_bytes = spare_memory_bytes() + self._kept_bytes
+        images, grown_bytes = (None, 0) if self._is_one_by_one else measure_call(first_call)
+        call_bytes = self._kept_bytes + max(grown_bytes, self._output_bytes)
+        _FITTING_CALLS[self._call_key] = calls_that_fit(call_bytes=call_bytes, spare_bytes=spare_bytes)
+        return images
+
+    def render_micro_batch(self, block: int) -> Pixels:
+        """Generate one micro-batch: the group of images that the generator computes in a single call.
+
+        Group number `block` has the m = `self.micro_batch` images that start at index `block` * m. The result
+        has the shape (m, H, W, 3).
+        """
+        start = block * self.micro_batch
+        return self._generate(self._latents(range(start, start + self.micro_batch)))
+
+    def _latents(self, indices: Sequence[int]) -> Floats:
+        if self.portraits is None:
+            return latent_batch(self.seed, indices, self._dimension)
+        return portrait_codes(self.seed, indices, self.portraits)[0]
+
+
+def draws_portraits(source: object) -> bool:
+    """Return whether a source of images is a portrait generator."""
+    return isinstance(source, OnnxGenerator) and source.is_portraits
+
+
+def portrait_options_for(loaded: object, given: PortraitOptions | None) -> PortraitOptions | None:
+    """Return the options with which a generator draws people, or None if it is no portrait generator.
+
+    Raises:
+        ConfigError: options are given, but the source of the images cannot follow them.
+    """
+    if draws_portraits(loaded):
+        return given or PortraitOptions()
+    if given not in {None, PortraitOptions()}:
+        raise ConfigError(
+            "only a portrait generator can produce a specific kind of person, or several images of the "
+            "same person",
+            advice="use --generator portraits, or omit --with, --per-person and --variety",
+        )
+    return None
+
+
+def default_micro_batch(width: int, height: int) -> int:
+    """Return the micro-batch for images of this size: `DEFAULT_MICRO_BATCH`, or less above 128 pixels a side."""
+    return max(1, min(DEFAULT_MICRO_BATCH, DEFAULT_MICRO_BATCH_PIXELS // (width * height)))
+
+
+def quantize(images: torch.Tensor) -> Pixels:
+    """Convert images (N, 3, H, W) in [-1, 1] to uint8 (N, H, W, 3), rounding half to even."""
+    scaled = images.float().add(1.0).mul(HALF_RANGE).round().clamp(0, 255).byte()
+    result: Pixels = scaled.permute(0, 2, 3, 1).contiguous().cpu().numpy()
+    return result
+
+
+def image_name(index: int) -> str:
+    """Return the file name of the generated image number `index`: the zero-padded number, then `.png`."""
+    return f"{index:0{NAME_DIGITS}d}.png"
+
+
+def describe_object(data: bytes) -> ImageObject:
+    """Return a PNG file's SHA-256 and size, as the batch's list of files (its manifest) records them."""
+    return ImageObject(file_hash=hashlib.sha256(data).digest(), size_bytes=len(data))
+
+
+def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
+    """Serialise a batch's list of image files (its manifest) as canonical JSON, ready to be hashed.
+
+    docs/formats.md describes the format.
+    """
+    entries = [
+        {"media_type": item.media_type, "name": item.file_hash.hex(), "size": item.size_bytes}
+        for item in objects
+    ]
+    return canonical_json({"format": MANIFEST_FORMAT, "objects": entries})
+
+
+def _encode_piece(
+    piece: Sequence[tuple[int, Pixels]], *, copies: CopyOptions, encoding: PngEncoding, kept_in: Path | None
+) -> list[tuple[int, bytes, ImageObject]]:
+    """Encode and hash numbered images. With `kept_in`, return that folder's complete files of them instead."""
+    files = []
+    for index, original in piece:
+        pixels = original if copies == UNCHANGED else make_copy(original, options=copies)
+        data = (
+            encode_png(pixels, encoding)
+            if kept_in is None
+            else kept_image(kept_in / image_name(index), pixels)
+        )
+        if data is not None:
+            files.append((index, data, describe_object(data)))
+    return files
+
+
+def _encoded(
+    renderer: Renderer, indices: Sequence[int], copies: CopyOptions, *, kept_in: Path | None = None
+) -> Iterator[tuple[int, bytes, ImageObject]]:
+    """Yield each image's index, file and hash. All cores encode while the generator makes the next images."""
+    pixels = max(renderer.image_pixels * (4 if copies.border else 1), (copies.size or 0) ** 2)
+    images = renderer.render(indices)
+    pieces = iter(lambda: list(itertools.islice(images, max(1, PIECE_PIXELS // pixels))), [])
+    encoding = PngEncoding.for_new_files(are_portraits=renderer.portraits is not None)
+    encode = partial(_encode_piece, copies=copies, encoding=encoding, kept_in=kept_in)
+    with open_workers(pixels) as calls:
+        if renderer.facts["device"] == "cpu":
+            calls.stay_in_process()  # threads keep up with such a generator
+        for files in calls.map(encode, pieces):
+            yield from files
+
+
+def write_images(
+    renderer: Renderer,
+    out: Path,
+    *,
+    count: int,
+    first: int = 0,
+    on_image: Callable[[], object] = lambda: None,
+    copies: CopyOptions = UNCHANGED,
+    write_first_record: Callable[[], object] = lambda: None,
+) -> WrittenImages:
+    """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
+
+    A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
+    asked to show. `copies` gives the images a border or another size. Images that `out` has already are compared
+    first, and kept. So a run can be repeated, and a stopped one continued.
+
+    `write_first_record` writes a `stage.json` that does not describe the images yet. It is called before the first
+    image, so that even a stopped run leaves none without its generator's verdict.
+
+    Raises:
+        ConfigError: `out` contains other PNG files, or a file of the user's that would be replaced. Nothing has been
+            changed then.
+    """
+    make_folders(out)
+    started = time.monotonic()
+    indices = range(first, first + count)
+    present = present_images(out, indices)
+    leftovers = own_leftovers(out, has_table=renderer.portraits is not None)
+    described: dict[int, ImageObject] = {}
+    for index, _, item in _encoded(renderer, present, copies, kept_in=out):
+        described[index] = item
+        on_image()
+
+    def reset_records() -> None:
+        for path in set(leftovers) - {out / STAGE_FILE}:
+            path.unlink(missing_ok=True)
+        write_first_record()
+
+    # The records of kept images stay until the new images are complete.
+    if not described or out / STAGE_FILE not in leftovers:
+        reset_records()
+    for index, data, item in _encoded(renderer, [i for i in indices if i not in described], copies):
+        (out / image_name(index)).write_bytes(data)
+        described[index] = item
+        on_image()
+    sync_files(f"{out}/{image_name(index)}" for index in indices)
+    reset_records()
+    objects = [described[index] for index in indices]
+    manifest = manifest_bytes(objects)
+    write_atomically(out / MANIFEST_FILE, lambda path: path.write_bytes(manifest))
+    if renderer.portraits is not None:
+        write_metadata(
+            out,
+            (
+                {
+                    FILE_NAME: image_name(i),
+                    **portrait_columns(renderer.seed, i, renderer.portraits, renderer.digest.hex()),
+                }
+                for i in indices
+            ),
+        )
+    return WrittenImages(
+        count=count,
+        first=first,
+        manifest_digest=hashlib.sha256(manifest).digest(),
+        images_per_second=count / max(time.monotonic() - started, 1e-9),
+    )

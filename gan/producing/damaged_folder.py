@@ -1,0 +1,219 @@
+"""Repairs a batch folder whose files were emptied or truncated by a power cut.
+
+Some stored folders were never flushed to disk. The batch is generated again from its seed, next to
+the folder. If the result is the same batch, its files replace the damaged ones, so the registration and the
+link stay valid. No other file is changed.
+"""
+
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final, Protocol
+
+from facechain.consensus.base.hashing import sha256
+from facechain.gan.base.errors import BatchFolderError
+from facechain.gan.models.generators.generation import ImageObject, describe_object, image_name
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
+from facechain.media.dataset.layout import (
+    BATCH_FILE,
+    CHARTS,
+    CLUSTER_DESCRIPTIONS_FILE,
+    CLUSTERING_FOLDER,
+    IMAGES,
+    MANIFEST_FILE,
+    METADATA_FILE,
+    PERCEPTUAL_FILE,
+    RECORDS_FILE,
+    REGISTRATION_FILE,
+)
+from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.pixels.pixel_hashing import decode_image
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
+from facechain.system.files.cut_short import is_cut_short
+from facechain.system.files.synced import sync_files, sync_tree
+from facechain.system.resources import usable_cores
+from facechain.system.workers.worker_calls import map_in_threads
+
+from .folder import EncodedImages, start_building
+from .imagestore import ImageStore
+
+_PNG_START: Final = b"\x89PNG"
+_PNG_END: Final = b"IEND\xaeB`\x82"
+"""The type and the checksum of the chunk that ends every PNG file."""
+
+
+class CannotRepair(BatchFolderError):
+    """A batch folder is damaged, and the running command cannot reproduce its batch."""
+
+
+class Submitted(Protocol):
+    """The fields of a batch in the outbox that a repair needs."""
+
+    @property
+    def seed(self) -> bytes | None: ...
+
+    @property
+    def seed_commitment(self) -> bytes | None: ...
+
+    @property
+    def manifest_hash(self) -> bytes: ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DamagedFolder:
+    """A damaged batch folder, with what is still known about its batch."""
+
+    path: Path
+    seed: bytes | None = field(default=None, repr=False)
+    seed_commitment: bytes | None = None
+    manifest_hash: bytes | None = None
+
+    @classmethod
+    def find(cls, path: Path, submitted: Callable[[Path], Submitted | None]) -> DamagedFolder | None:
+        """Return the damaged batch folder at `path`, or None if it is not damaged.
+
+        If its `batch.json` is unreadable, the callback `submitted` is used to look the batch up in the
+        outbox.
+        """
+        if not is_damaged(path):
+            return None
+        with suppress(*UNREADABLE):
+            batch = read_batch_file(path / BATCH_FILE)
+            seed, commitments = batch.content["seed"], batch.details("seed_commitment")
+            return cls(
+                path=path,
+                seed=bytes.fromhex(seed) if seed else None,
+                seed_commitment=bytes.fromhex(commitments[-1]) if commitments else None,
+                manifest_hash=bytes.fromhex(batch.content["manifest_sha256"]),
+            )
+        if (draft := submitted(path)) is None:
+            return cls(path=path)
+        return cls(
+            path=path,
+            seed=draft.seed,
+            seed_commitment=draft.seed_commitment,
+            manifest_hash=draft.manifest_hash,
+        )
+
+    def check_command(self, *, public: bool, marks: bool) -> None:
+        """Raise `CannotRepair` if the command's options rule out a repair.
+
+        They do if the command marks the images, which gives different files each time, or if it would change
+        whether the batch is public.
+        """
+        if marks:
+            raise self._refusal(
+                "--mark produces different files on every run", "restore the folder from a backup"
+            )
+        was_public = (self.path / PERCEPTUAL_FILE).exists()
+        if was_public != public:
+            raise self._refusal(
+                f"it contains a {'public' if was_public else 'private'} batch, unlike the one that this "
+                "command would make"
+            )
+
+    def find_seed(self, seeds: SeedStore) -> bytes:
+        """Return the batch's seed, or raise `CannotRepair`."""
+        if self.seed is not None:
+            return self.seed
+        if self.seed_commitment is not None and (kept := seeds.private_seed(self.seed_commitment)):
+            return kept
+        raise self._refusal("the batch's seed was not found", "pass the original --seed")
+
+    @contextmanager
+    def repairing(self, store: ImageStore | None) -> Iterator[Path]:
+        """Yield a folder in which to rebuild the batch. On exit, its files replace the damaged ones.
+
+        The images are added to `store` only once the batch has proved to be the same. Otherwise the store
+        would keep images that no folder refers to.
+
+        Raises:
+            CannotRepair: the new batch is another one. The damaged folder is then unchanged.
+        """
+        building = start_building(self.path)
+        try:
+            yield building
+            names = [file.relative_to(building) for file in building.rglob("*") if file.is_file()]
+            lost = [name for name in names if self._is_lost(name, building)]
+            if not self._is_same_batch(building, frozenset(lost)):
+                raise self._refusal("this command does not produce the same files")
+            if store is not None:
+                store.put_all(file.read_bytes() for file in (building / IMAGES).iterdir())
+            sync_tree(building)
+            # The descriptions come last, so that `has_short_description` also finds a repair that was stopped.
+            for name in sorted(lost, key=lambda name: -len(name.parts)):
+                shutil.move(building / name, self.path / name)
+            sync_files(self.path / name for name in lost)
+        finally:
+            shutil.rmtree(building, ignore_errors=True)
+        if is_damaged(self.path):
+            raise self._refusal("some of its files have been modified, or are not produced by this command")
+
+    def in_own_encoding(self, building: Path, encoded: EncodedImages) -> EncodedImages:
+        """Rewrite the images in `building` in the standard encoding, if what is left of this batch differs from them.
+
+        That also drops the label of real faces. Return their hashes. `repairing` then decides whether it is the
+        same batch.
+        """
+        names = [Path(IMAGES, image_name(index)) for index in encoded.indices]
+        if self.manifest_hash is not None:
+            is_own = self.manifest_hash == sha256(encoded.manifest())
+        else:
+            is_own = self._agrees_with(Path(MANIFEST_FILE), encoded.manifest()) and all(
+                self._agrees_with(name, (building / name).read_bytes()) for name in names
+            )
+        if is_own:
+            return encoded
+
+        def rewrite(name: Path) -> ImageObject:
+            data = encode_png(decode_image((building / name).read_bytes()).to_array(), PngEncoding.STANDARD)
+            (building / name).write_bytes(data)
+            return describe_object(data)
+
+        return replace(encoded, objects=tuple(map_in_threads(rewrite, names, threads=usable_cores())))
+
+    def _agrees_with(self, name: Path, whole: bytes) -> bool:
+        """Return whether the folder's file `name` is `whole`, is its beginning, or is missing."""
+        found = (self.path / name).read_bytes() if (self.path / name).is_file() else b""
+        return found == whole or is_cut_short(found, whole)
+
+    def _is_lost(self, name: Path, building: Path) -> bool:
+        old = self.path / name
+        if not old.is_file():
+            return False
+        found, whole = old.read_bytes(), (building / name).read_bytes()
+        if is_cut_short(found, whole):
+            return True
+        # An intact folder may have other charts, and a table of the clusters without the last column.
+        if name.as_posix() in CHARTS:
+            return found.startswith(_PNG_START) and _PNG_END not in found
+        if name == Path(CLUSTERING_FOLDER, CLUSTER_DESCRIPTIONS_FILE):
+            return is_cut_short(
+                found, b"".join(row.rpartition(b",")[0] + b"\n" for row in whole.splitlines())
+            )
+        return False
+
+    def _is_same_batch(self, building: Path, lost: frozenset[Path]) -> bool:
+        if self.manifest_hash is None:
+            if (self.path / REGISTRATION_FILE).exists() and Path(MANIFEST_FILE) in lost:
+                return False  # nothing shows that these are the registered files
+        elif self.manifest_hash != sha256((building / MANIFEST_FILE).read_bytes()):
+            return False
+        # The table has the clusters and the labels, and every release has synced it.
+        for name in {Path(MANIFEST_FILE), Path(RECORDS_FILE), Path(METADATA_FILE)} - lost:
+            old = self.path / name
+            if old.exists() and old.read_bytes() != (building / name).read_bytes():
+                return False
+        return True
+
+    def _refusal(
+        self, reason: str, remedy: str = "use the options that the batch was made with"
+    ) -> CannotRepair:
+        return CannotRepair(
+            f"the batch folder {self.path} has empty or truncated files, which can happen after a power cut. "
+            f"It could not be repaired because {reason}",
+            advice=f"{remedy}, or move the folder elsewhere and run this command again to make a new batch",
+        )

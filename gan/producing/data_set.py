@@ -1,0 +1,240 @@
+"""Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from facechain.consensus.audit.batch_versions import REPLACES_DETAIL
+from facechain.consensus.base.hashing import sha256, tagged_hash
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.base.json_files import canonical_json
+from facechain.gan.base.provenance_records import (
+    StageRecord,
+    make_details,
+    recorded_terms,
+    terms_of,
+    training_record,
+)
+from facechain.gan.models.generators.generation import AnyGenerator, image_name
+from facechain.gan.producing.existing_images.folder_labels import SOURCE
+from facechain.gan.producing.existing_images.image_folder import ImageFolder
+from facechain.media.dataset.attachments import RecordedFile
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
+from facechain.media.dataset.label_digest import LabelHashes
+from facechain.media.dataset.layout import (
+    BATCH_FILE,
+    HASHES_FILE,
+    IMAGES,
+    METADATA_FILE,
+    PUBLISHED_LABELS_FILE,
+)
+from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
+from facechain.media.dataset.published_labels import PublishedLabels
+from facechain.media.dataset.table import CLUSTER, FILE_NAME, write_metadata
+from facechain.media.dataset.title import TITLE_DETAIL
+from facechain.system.errors import FileRejected
+from facechain.system.files.atomic_write import write_file
+
+from .folder import BatchFacts, EncodedImages
+from .model_file import add_model_file
+from .provenance import ProduceOptions
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A label that does not follow from the chain: its meaning for the card, and its value for each image."""
+
+    meaning: str
+    values: Sequence[object]
+
+
+def write_data_set(
+    folder: Path,
+    encoded: EncodedImages,
+    *,
+    labels: Sequence[int],
+    facts: BatchFacts,
+    options: ProduceOptions,
+    model_stages: Sequence[StageRecord],
+    source: AnyGenerator | ImageFolder,
+    predicted: Mapping[str, Sequence[object]],
+    label_secret: Callable[[], bytes],
+) -> tuple[BatchFacts, tuple[str, ...]]:
+    """Write the table of labels and the data card into a batch folder.
+
+    Return two values: `facts` with the digest of the labels added, and the published columns.
+
+    `labels` gives each image's cluster. `model_stages` describe the model. `predicted` holds the columns that
+    a classifier predicted.
+    """
+    images_hash, is_declared = sha256(encoded.manifest()), isinstance(source, ImageFolder)
+    columns = {}
+    if isinstance(source, ImageFolder):
+        table = source.labels.table(source.names, is_private=not options.public, taken=frozenset(predicted))
+        columns = _declared_columns(table, source.labels.numbers, encoded.indices, images_hash)
+    for name, values in predicted.items():
+        columns[name] = Column("predicted by a classifier, so it may be wrong.", values)
+
+    def rows() -> Iterator[dict[str, object]]:
+        for place, index in enumerate(encoded.indices):
+            row: dict[str, object] = {FILE_NAME: f"{IMAGES}/{image_name(index)}", CLUSTER: labels[place]}
+            if options.portraits is not None and not isinstance(source, ImageFolder):
+                row |= portrait_columns(options.seed, index, options.portraits, source.digest.hex())
+            yield row | {name: column.values[place] for name, column in columns.items()}
+
+    write_metadata(folder, rows())
+    model = (
+        add_model_file(folder, source)
+        if options.publish_model and not isinstance(source, ImageFolder)
+        else None
+    )
+    facts = facts if model is None else _with_details(facts, model.details())
+    training = training_record(model_stages)
+    card = DataCard(
+        title=f"{len(encoded.indices):,} synthetic faces of {encoded.width}x{encoded.height} pixels",
+        images_hash=images_hash,
+        model=training,
+        terms=recorded_terms(facts.stages) or terms_of(training),
+        is_declared=is_declared,
+        variety=None if options.portraits is None or is_declared else options.portraits.variety,
+        columns=_meanings(columns, options),
+        model_file=None if model is None else model.name,
+        reports=tuple(stage for stage in model_stages if stage.stage_type is StageType.PRIVACY),
+    )
+    write_card(folder, card)
+    if not (columns and options.public):
+        return facts, ()
+    return _commit_to_labels(
+        folder, encoded, columns, rows(), facts=facts, secret=label_secret(), publish=options.publish_labels
+    )
+
+
+def _commit_to_labels(
+    folder: Path,
+    encoded: EncodedImages,
+    columns: Mapping[str, Column],
+    rows: Iterator[dict[str, object]],
+    *,
+    facts: BatchFacts,
+    secret: bytes,
+    publish: bool,
+) -> tuple[BatchFacts, tuple[str, ...]]:
+    # The same author, images and labels give the same salt, so a batch that is produced twice is registered once.
+    table_hash = sha256((folder / METADATA_FILE).read_bytes())
+    salt = tagged_hash("facechain/label-salt/v1", secret, sha256(encoded.manifest()), table_hash)
+    published, details = tuple[str, ...](), dict[str, str]()
+    if publish:
+        published, data = _published(
+            columns, encoded.indices, tagged_hash("facechain/published-salt/v1", salt)
+        )
+        if published:
+            (folder / PUBLISHED_LABELS_FILE).write_bytes(data)
+            details = RecordedFile.of(data).details()
+            # Another digest gives the batch its own registration, even if it has one without published labels.
+            salt = tagged_hash("facechain/label-salt/v1", salt)
+    hashes = LabelHashes.of(rows, list(columns), salt)
+    (folder / HASHES_FILE).write_bytes(hashes.encode())
+    return _with_details(facts, details | hashes.details()), published
+
+
+def _meanings(columns: Mapping[str, Column], options: ProduceOptions) -> dict[str, str]:
+    return {
+        CLUSTER: "its cluster, which the files in `clustering/` describe.",
+        **({} if options.portraits is None else PORTRAIT_COLUMNS),
+        **{name: column.meaning for name, column in columns.items()},
+    }
+
+
+def write_title(folder: Path, title: str | None) -> None:
+    """Give a complete batch folder this title, or none: in its clustering stage, its card and its Croissant file."""
+    _write_detail(folder, TITLE_DETAIL, title, before=lambda: set_title(folder, title, None))
+
+
+def write_predecessor(folder: Path, batch: bytes | None) -> None:
+    """Record in a finished batch folder that it replaces `batch`. None removes that record."""
+    _write_detail(folder, REPLACES_DETAIL, None if batch is None else batch.hex())
+
+
+def _write_detail(
+    folder: Path, name: str, value: str | None, before: Callable[[], None] = lambda: None
+) -> None:
+    """Set a detail of the clustering stage, or remove it if `value` is None.
+
+    If this changes the stage, `before` is called before the file is written.
+    """
+    if not (folder / BATCH_FILE).is_file():
+        return
+    batch = read_batch_file(folder / BATCH_FILE)
+    stage = batch.own_stage("clustering")
+    details = {} if stage is None else dict(stage["details"])
+    if stage is not None and details.pop(name, None) != value:
+        stage["details"] = make_details(details if value is None else details | {name: value})
+        before()
+        write_file(folder / BATCH_FILE, canonical_json(batch.content))
+
+
+def check_publishable(source: ImageFolder, count: int) -> None:
+    """Raise `ConfigError` if a folder has a table that cannot be used, or its first `count` images have too many labels."""
+    if (error := source.unusable_table) is not None:
+        raise ConfigError(
+            f"the labels cannot be published: {error.message}",
+            advice=f"{error.advice or 'correct the table'}, or omit --publish-labels",
+        )
+    table, indices = source.labels.table(source.names, is_private=False), range(min(count, len(source.names)))
+    _published(_declared_columns(table, source.labels.numbers, indices, bytes(32)), indices, bytes(32))
+
+
+def _published(
+    columns: Mapping[str, Column], indices: Sequence[int], salt: bytes
+) -> tuple[tuple[str, ...], bytes]:
+    """Return the columns that can be published, and their file. A `source` of the author's own table stays out too."""
+    values = {
+        name: column.values
+        for name, column in columns.items()
+        if not re.fullmatch(f"({SOURCE}_)*{SOURCE}", name)
+    }
+    labels = PublishedLabels.of([image_name(index).partition(".")[0] for index in indices], values, salt)
+    try:
+        return labels.columns, labels.encode()
+    except FileRejected as error:
+        advice = (
+            "remove some columns from your table, split the images into several batches, or omit "
+            "--publish-labels"
+        )
+        raise ConfigError(error.message, advice=advice) from error
+
+
+def _declared_columns(
+    table: Mapping[str, Sequence[object]],
+    people: Sequence[int | None],
+    indices: Sequence[int],
+    images_hash: bytes,
+) -> dict[str, Column]:
+    """Return the labels of those of a folder's images that have `indices`, with an id for each of its `people`."""
+    meanings = {
+        SOURCE: "the name of the file from which it was taken.",
+        PERSON: "images with the same value show one person, according to the author's files.",
+    }
+    columns = {
+        name: Column(
+            meanings.get(name, "copied from the author's table."), [values[index] for index in indices]
+        )
+        for name, values in table.items()
+    }
+    if people:
+        ids = [None if people[index] is None else person_id(images_hash, people[index]) for index in indices]
+        columns[PERSON_ID] = Column(PERSON_ID_COLUMN[PERSON_ID], ids)
+    return columns
+
+
+def _with_details(facts: BatchFacts, details: dict[str, str]) -> BatchFacts:
+    stages = (
+        replace(stage, details=make_details(dict(stage.details) | details))
+        if stage.label == facts.clustering
+        else stage
+        for stage in facts.stages
+    )
+    return replace(facts, stages=tuple(stages))

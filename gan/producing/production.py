@@ -1,0 +1,149 @@
+"""Makes a batch of faces from Python, as `facechain produce --no-submit` does."""
+
+import os
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from pathlib import Path
+
+from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.producing.clusters.clustering import ClusteringOptions
+from facechain.gan.producing.clusters.image_features import ClusterBy
+from facechain.media.disclosure import read_disclosures
+from facechain.media.marks.generator_model import Model
+from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir, default_data_dir
+
+from .generator_choice import GeneratorChoice
+from .messages import LOG
+from .produce import ProducedBatch
+from .producer_options import BatchOptions, FilterOptions, SourceOptions, producer_setup
+from .unfinished_run import stopped_generator
+
+
+def produce(
+    out: str | os.PathLike[str],
+    *,
+    count: int | None = None,
+    title: str | None = None,
+    generator: str | os.PathLike[str] | None = None,
+    seed: str | int | bytes | None = None,
+    first: int = 0,
+    per_person: int = 1,
+    restrictions: Iterable[str] = (),
+    variety: str = "normal",
+    images: str | os.PathLike[str] | None = None,
+    model: Model | str | None = None,
+    terms: str | None = None,
+    reference: str | os.PathLike[str] | None = None,
+    clusters: int | None = None,
+    cluster_by: str | None = None,
+    expression: bool = False,
+    private: bool = False,
+    publish_labels: bool = False,
+    publish_model: bool = False,
+    disclose: Iterable[str] = (),
+    device: str = "auto",
+    data_dir: str | os.PathLike[str] | None = None,
+    on_progress: Callable[[str, int, int | None], object] = lambda _step, _done, _total: None,
+) -> ProducedBatch:
+    """Generate, filter and cluster faces, and write them as a batch folder that `NodeClient.submit` registers.
+
+    The keywords are the options of `facechain produce`, and give the same batch. If the call is interrupted, the
+    same call continues it. Notes and warnings go to the logger `facechain.gan`.
+
+    Args:
+        out: the batch folder, which must not exist yet.
+        count: the number of images. Default: 1,000, or all those of `images`.
+        title: the batch's public name.
+        generator: `portraits`, `celeba-32`, an ONNX or safetensors file, or the folder of a training run.
+            Default: `portraits`.
+        seed: text or a number, as for `--seed`, or the seed's 32 bytes. Default: random.
+        first: the generator index at which to start. To add people to a batch, pass its `seed` and `next_first`.
+        per_person: the number of portraits of each person.
+        restrictions: values of `--with`, such as `["age=adult", "glasses=no"]`.
+        variety: `studio`, `low`, `normal` or `high`.
+        images: a folder or zip archive of faces that `model` made, to use in place of a generator.
+        model: your own model, or its name.
+        terms: the terms of use of your own model's images.
+        reference: real faces for the release filter. Default: the data that your own generator learned without
+            differential privacy.
+        clusters: the number of clusters, or 0 to choose it from the data. Default: one for every 8 images, up to 125.
+        cluster_by: `pixels` or `face`. Default: `face` for portraits, and otherwise `pixels`.
+        expression: also predict each face's expression.
+        private: keep the seed and the perceptual hashes off the chain. The seed is saved in the data directory,
+            which then refuses to use it for a public batch.
+        publish_labels: let your node serve the labels from `images` and `expression`.
+        publish_model: let your node serve your generator's file.
+        disclose: values of `--disclose`, such as `["crops"]`. `NodeClient.submit` needs them again.
+        device: `auto`, `cpu` or `cuda`.
+        data_dir: the data directory. Default: `FACECHAIN_DATA_DIR`, or else that of the commands.
+        on_progress: called with the step's name, the number of items done, and the total if it is known. It may be
+            called from another thread.
+
+    Raises:
+        ConfigError: an argument is unknown or out of range, or the batch would reveal a private seed.
+        CropsRefusedError: `images` came from `facechain crop`, and that was not disclosed. Nothing was written.
+    """
+    flags = (expression, private, publish_labels, publish_model)
+    if not all(isinstance(flag, bool) for flag in flags):
+        raise ConfigError("expression, private, publish_labels and publish_model must be True or False")
+    for name, value, least in (("count", count, 1), ("first", first, 0), ("clusters", clusters, 0)):
+        if value is not None and (not hasattr(value, "__index__") or value < least):
+            raise ConfigError(f"{name} must be a whole number of at least {least}, not {value!r}")
+    if cluster_by not in {None, *ClusterBy}:
+        raise ConfigError(f"cluster_by must be {' or '.join(ClusterBy)}, not {cluster_by!r}")
+    if isinstance(seed, bytes) and len(seed) != SEED_BYTES:
+        raise ConfigError(
+            f"the seed is {len(seed)} bytes long", advice=f"pass {SEED_BYTES} bytes, or any string"
+        )
+    try:
+        disclosed = read_disclosures(disclose)
+    except ValueError as error:
+        raise ConfigError(str(error)) from error
+    folder = _path(out)
+    choice = GeneratorChoice(
+        generator=None if generator is None else os.fspath(generator),
+        per_person=per_person,
+        restrictions=(restrictions,) if isinstance(restrictions, str) else tuple(restrictions),
+        variety=variety,
+        device=device,
+    )
+    setup = producer_setup(
+        DataDir(root=_path(data_dir or os.environ.get(DATA_DIR_VARIABLE) or default_data_dir())),
+        BatchOptions(
+            count=None if count is None else int(count),
+            first=int(first),
+            seed=seed.hex() if isinstance(seed, bytes) else None if seed is None else str(seed),
+            clustering=ClusteringOptions(
+                clusters=None if clusters is None else int(clusters),
+                by=None if cluster_by is None else ClusterBy(cluster_by),
+            ),
+            private=private,
+            publish_labels=publish_labels,
+            publish_model=publish_model,
+            title=title,
+            disclose=disclosed,
+        ),
+        SourceOptions(
+            choice=choice,
+            images=None if images is None else _path(images),
+            folders_are_people=None,
+            model=Model(name=model) if isinstance(model, str) else model,
+            terms=terms,
+        ),
+        FilterOptions(faces=None if reference is None else _path(reference)),
+        begun_with=stopped_generator(folder),
+    )
+    setup = replace(setup, predicts_expressions=expression)
+    with setup.open(setup.describe(folder)) as opened:
+        producer = opened.with_filter(
+            lambda done: on_progress("read reference faces", done, None), on_progress
+        )
+        for warning in producer.warnings(folder):
+            LOG.warning(warning)
+        with producer.batch(folder, on_progress) as batch:
+            return batch
+
+
+def _path(given: str | os.PathLike[str]) -> Path:
+    return Path(given).expanduser().absolute()

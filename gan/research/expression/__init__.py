@@ -1,0 +1,1 @@
+"""Trains and evaluates the classifier of facial expressions, which `models.expression` runs."""

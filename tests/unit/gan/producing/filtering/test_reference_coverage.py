@@ -1,0 +1,63 @@
+"""The release filter says how much of the training data it has, and how many faces it needs."""
+
+import shutil
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.gan.producing.filtering.build_release_filter import calibrate_filter
+from facechain.gan.real_faces.datasets import FaceSet, open_dataset
+from facechain.gan.real_faces.training_files import LIST_FILE, coverage_of, write_training_list
+
+ALL, PART = "all of the training data", "a part of the training data"
+PIXELS = np.random.default_rng(0).integers(0, 256, (1_500, 8, 8, 3), np.uint8)
+
+
+def folder_of(path, numbers, name="{}.png", resolution=8):
+    path.mkdir()
+    for number in numbers:
+        Image.fromarray(PIXELS[number]).save(path / name.format(number))
+    return open_dataset(path, resolution=resolution)
+
+
+@pytest.fixture
+def trained(tmp_path):
+    """Images 0 to 2 were trained on, and image 3 was held out."""
+    faces = folder_of(tmp_path / "ours", range(4))
+    write_training_list(tmp_path / "run", faces.subset(np.arange(4) < 3))
+    return faces
+
+
+def recorded(faces, run, digest=None, *, lacks_start=False):
+    return coverage_of(faces, run=run, digest=digest, lacks_start=lacks_start).facts()
+
+
+@pytest.mark.parametrize("name, resolution", [("renamed-{}.png", 6), ("{}.bmp", 8)])
+@pytest.mark.parametrize(
+    "numbers, expected", [(range(3), ALL), (range(6), ALL), ((0, 1, 5), PART), ((3, 4), "other faces")]
+)
+def test_reference_is_compared_by_files_or_pixels(tmp_path, trained, *, name, resolution, numbers, expected):
+    faces = folder_of(tmp_path / "reference", numbers, name, resolution)
+    assert recorded(faces, tmp_path / "run", trained.digest) == {"reference": expected}
+
+
+def test_short_or_missing_list_confirms_only_the_unchanged_data_set(tmp_path, trained):
+    run, part = tmp_path / "run", folder_of(tmp_path / "part", range(2))
+    assert (run / LIST_FILE).stat().st_mode & 0o777 == 0o600
+    (run / LIST_FILE).write_bytes((run / LIST_FILE).read_bytes()[:-32])
+    assert recorded(part, run, trained.digest) == {"reference": "unknown"}
+    shutil.rmtree((run / LIST_FILE).parent)
+    assert recorded(trained, run, trained.digest) == {"reference": ALL}
+    assert recorded(trained, run, "salted") == {"reference": "unknown"}
+    (run / "dataset.json").write_text(f'{{"digest": "{trained.digest}"}}')
+    assert recorded(trained, run, "salted") == {"reference": ALL}
+    assert "started from" in recorded(trained, run, lacks_start=True)["reference_does_not_cover"]
+
+
+def calibrate(count, each, rate, share):
+    people = tuple(f"person {number // each}" for number in range(count))
+    faces = FaceSet(
+        images=PIXELS[:count], names=tuple(map(str, range(count))), identities=people, digest="", source=""
+    )
+    return calibrate_filter(faces, holdout_share=share, false_match_rate=rate)

@@ -1,0 +1,31 @@
+import os
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.consensus.image_records import RECORD_BYTES, Record, Records
+from facechain.consensus.payloads import MAX_BATCH_RECORDS
+from facechain.gan.base.errors import ReportError
+from facechain.gan.base.json_files import PNG_BYTES_MAX
+from facechain.gan.research.report.batch_sections import read_images, read_records
+
+
+def test_the_records_of_the_largest_batch_are_read_and_no_more(tmp_path):
+    file = tmp_path / "records.bin"
+    file.touch()
+    os.truncate(file, MAX_BATCH_RECORDS * RECORD_BYTES)
+    assert len(read_records(tmp_path)) == MAX_BATCH_RECORDS
+    os.truncate(file, (MAX_BATCH_RECORDS + 1) * RECORD_BYTES)
+    with pytest.raises(ReportError, match="too large"):
+        read_records(tmp_path)
+
+
+def test_a_very_large_image_is_read_as_a_thumbnail(tmp_path):
+    record = Record(pixel_hash=bytes(32), file_hash=bytes(32), generator_index=0, cluster=0)
+    (tmp_path / "records.bin").write_bytes(Records.of([record]).packed)
+    (tmp_path / "images").mkdir()
+    file = tmp_path / "images/00000000.png"
+    Image.fromarray(np.zeros((2_048, 2_048, 3), np.uint8)).save(file, compress_level=0)
+    assert file.stat().st_size > PNG_BYTES_MAX
+    assert read_images(tmp_path, 5, as_thumbnails=True).shape == (1, 32, 32, 3)
