@@ -25,6 +25,8 @@ _WRONG_DATE: Final = frozenset({9, 10, 0x800B0101, -67818, -67819})
 """The codes of OpenSSL, Windows and macOS for a certificate that has expired or is not valid yet."""
 _WRONG_NAME: Final = frozenset({62, 64, 0x800B010F, -67602})
 """The codes of OpenSSL, Windows and macOS for a certificate that was issued for another host."""
+_WRONG_EXTENSIONS: Final = frozenset({26, 32, *range(79, 94)})
+"""OpenSSL's codes for a certificate whose extensions break RFC 5280. Python checks them more strictly than curl."""
 
 
 class ProxyRefusal(OSError):
@@ -114,9 +116,17 @@ def _certificate_advice(code: int) -> str:
         return "check this machine's clock; if the clock is right, ask the node's operator to renew the certificate"
     if code in _WRONG_NAME:
         return "use the host name for which the certificate was issued, or ask the node's operator"
-    if (file := os.environ.get("SSL_CERT_FILE")) and not os.access(file, os.R_OK):
+    if code in _WRONG_EXTENSIONS:
+        return (
+            "ask the node's operator to issue the certificates again with the extensions that RFC 5280 requires. "
+            "The authority's needs basicConstraints=critical,CA:true and keyUsage=critical,keyCertSign, and the "
+            "node's needs subjectAltName and authorityKeyIdentifier=keyid; `openssl req` adds each with -addext"
+        )
+    if not (file := os.environ.get("SSL_CERT_FILE")):
+        return "if you trust the authority that issued the certificate, set SSL_CERT_FILE to a PEM file with that authority's certificate"
+    if not os.access(file, os.R_OK):
         return f"correct SSL_CERT_FILE, because {file} cannot be read"
-    return "if you trust the authority that issued the certificate, set SSL_CERT_FILE to a PEM file with that authority's certificate"
+    return f"if you trust the authority that issued the certificate, add its certificate and any intermediate ones to {file}"
 
 
 def _proxy_note(api: str) -> str:

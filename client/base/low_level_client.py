@@ -6,7 +6,7 @@ Responses are parsed but not verified. Audits use them only to locate evidence, 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from itertools import count
@@ -51,6 +51,8 @@ if TYPE_CHECKING:
 POLL_SECONDS: Final = 0.5
 LOOK_UPS_PER_REQUEST: Final = 1_000
 HASHES_PER_REQUEST: Final = 2**13
+JSON_HASH_BYTES: Final = 68
+"""The size of a hash in a JSON list, with its quotation marks and separator."""
 
 
 class NodeApi(NodeSession):
@@ -346,13 +348,33 @@ class NodeApi(NodeSession):
     async def find(self, digests: Sequence[bytes]) -> tuple[ImageStatus, ...]:
         """Look up many pixel hashes or file hashes at once, and return the registration status of each."""
         await self._blame_version()
-        found: list[ImageStatus] = []
-        for start in range(0, max(len(digests), 1), LOOK_UPS_PER_REQUEST):
-            some = digests[start : start + LOOK_UPS_PER_REQUEST]
+
+        async def ask(some: Sequence[bytes]) -> Iterable[ImageStatus]:
             content = {"hashes": [digest.hex() for digest in some]}
             answer = await self.call("POST", "/v1/look-ups", query={"brief": "true"}, content=content)
-            found += statuses_of(some, Fields.of("images", answer))
-        return tuple(found)
+            return statuses_of(some, Fields.of("images", answer))
+
+        if not digests:  # the caller learns whether the node has the route
+            await ask(())
+        return tuple(await self._ask_about(digests, ask, LOOK_UPS_PER_REQUEST, JSON_HASH_BYTES))
+
+    async def _ask_about[T](
+        self,
+        digests: Sequence[bytes],
+        ask: Callable[[Sequence[bytes]], Awaitable[Iterable[T]]],
+        most: int,
+        hash_bytes: int,
+    ) -> list[T]:
+        """Ask about at most `most` hashes at a time, or about fewer if a proxy limits the size of requests."""
+        answers, start = list[T](), 0
+        while some := digests[start : start + min(most, self.upload_size.most // hash_bytes)]:
+            try:
+                answers += await ask(some)
+                start += len(some)
+            except NotANode as error:
+                if not self.upload_size.shrinks_after(error, len(some) * hash_bytes):
+                    raise
+        return answers
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:
         """Return a proof, based on the chain's tip, that the image with the hash `digest` is registered.
@@ -604,14 +626,13 @@ class NodeApi(NodeSession):
         """
         from facechain.consensus.base.hashing import HASH_BYTES
 
-        missing: set[bytes] = set()
-        for start in range(0, len(digests), HASHES_PER_REQUEST):
-            body = b"".join(digests[start : start + HASHES_PER_REQUEST])
+        async def ask(some: Sequence[bytes]) -> Iterable[bytes]:
             content: bytes = await self._request(
-                "POST", "/v1/objects/missing", body=body, content_type=OCTETS, octets=True
+                "POST", "/v1/objects/missing", body=b"".join(some), content_type=OCTETS, octets=True
             )
-            missing.update(content[at : at + HASH_BYTES] for at in range(0, len(content), HASH_BYTES))
-        return frozenset(missing)
+            return (content[at : at + HASH_BYTES] for at in range(0, len(content), HASH_BYTES))
+
+        return frozenset(await self._ask_about(digests, ask, HASHES_PER_REQUEST, HASH_BYTES))
 
     async def put_objects(self, files: Sequence[bytes]) -> None:
         """Upload several image files of public batches. If one is refused, the node keeps the earlier files."""

@@ -320,7 +320,8 @@ class NodeSession:
 
         The request is retried after a response with `Retry-After`. A persistent session also retries it after
         a connection failure. A caller that handles such failures itself sets `is_repeated` to False. Any
-        session, persistent or not, resumes an interrupted GET that has made progress.
+        session, persistent or not, resumes an interrupted GET that has made progress, and repeats a request
+        that changes nothing once if its connection closes, as a kept one may at any time.
         """
         if not (is_read(method, path) or path.startswith(_ADMIN_PATHS)):
             await self.check_version()
@@ -328,6 +329,8 @@ class NodeSession:
         clock, download = asyncio.get_running_loop().time, download or Download()
         started, retries = clock(), self.retries()
         send = partial(self._send, method, path, media, query=query, body=body, content_type=content_type)
+        # aiohttp repeats the other methods itself. The routes that list missing files need the token for writes.
+        has_spare_try = method == "POST" and path.endswith((*_READING_POSTS, "/missing"))
         while True:
             token = self._credentials.token
             try:
@@ -338,6 +341,9 @@ class NodeSession:
                     await self._blame_version()
                 if method == "GET" and self._request_seconds is None and download.has_advanced():
                     retries = Retries(self._line, DROP_DELAYS_SECONDS)
+                if has_spare_try and error.code == "connection-dropped" and not download.content:
+                    has_spare_try = False
+                    continue
                 if self._has_new_token(error, token):
                     continue
                 if error.code == "proxy-bypassed" or await self._waited_as_told(error, clock() - started):
@@ -582,7 +588,12 @@ def _proxy_error(request: str, status: int, headers: Mapping[str, str]) -> Unrea
         busy.code = code
         return busy
     advice = "check the address, and the configuration of any reverse proxy in front of the node"
-    if 300 <= status < 400 and "Location" in headers:
+    if code == "proxy-oversized":
+        advice = (
+            "the request is too large for a proxy in front of the node; raise the proxy's size limit, which is "
+            "client_max_body_size in nginx and LimitRequestBody in Apache"
+        )
+    elif 300 <= status < 400 and "Location" in headers:
         target = without_credentials(headers["Location"])[:LOCATION_CHARACTERS]
         advice = f"redirects are not followed; if you trust {target!r}, use the node's address there"
     return NotANode(request, status=status, advice=Step(advice, kind=StepKind.CHANGES_NODE))

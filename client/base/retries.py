@@ -119,7 +119,7 @@ class RequestSize:
 
     def __init__(self, first: int, *, least: int, most: int) -> None:
         self.value = min(first, most)
-        self._least, self._most = least, most
+        self._least, self.most = least, most
         self._growth = 8.0
 
     @contextmanager
@@ -142,8 +142,19 @@ class RequestSize:
         else:  # a short request says little about the line, so it never lowers the size
             self._set(max(self.value, min(fitting, amount * self._growth + 1)))
 
+    def shrinks_after(self, error: ClientError, amount: int) -> bool:
+        """If a proxy has refused a request of this `amount` as too large, stay below that from now on.
+
+        Return whether a smaller request is worth trying.
+        """
+        if error.code != "proxy-oversized" or amount <= self._least:
+            return False
+        self.most = max(min(self.most, amount // 2), self._least)
+        self._set(self.value)
+        return True
+
     def _set(self, value: float) -> None:
-        self.value = min(max(int(value), self._least), self._most)
+        self.value = min(max(int(value), self._least), self.most)
 
 
 class Download:

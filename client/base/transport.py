@@ -20,9 +20,11 @@ import aiohttp
 from aiohttp.connector import Connection
 from yarl import URL
 
+from facechain.node.wire.limits import MAX_API_FIELD_BYTES
 from facechain.node.wire.stall_limit import Stalled, stall_limit
 from facechain.system.authorities import client_context
 from facechain.system.tcp_progress import tcp_progress
+from facechain.version import RELEASED
 
 from .connection_errors import NoRoute
 from .proxy_settings import authority, basic_credentials, proxy_for, proxy_refusal, read_proxy
@@ -43,6 +45,8 @@ A proxy may accept the whole body at once, so the client cannot see the upload p
 answer is extended by the time that the body takes at this rate.
 """
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
+USER_AGENT: Final = f"facechain/{RELEASED}"
+"""Many firewalls refuse a request without one."""
 
 
 class HttpResponse:
@@ -118,7 +122,9 @@ class HttpTransport:
             timeout=aiohttp.ClientTimeout(),
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
-            skip_auto_headers=("Accept-Encoding", "Content-Type", "User-Agent"),
+            headers={"User-Agent": USER_AGENT},
+            skip_auto_headers=("Accept-Encoding", "Content-Type"),
+            max_field_size=MAX_API_FIELD_BYTES,
         )
 
     @asynccontextmanager

@@ -414,7 +414,7 @@ class StatementSender:
             )
 
     async def _send(self, statement: Statement) -> StatementStatus:
-        """Submit a statement. Repeat it after `Retry-After` until the deadline, and in pieces after a drop."""
+        """Submit a statement. Repeat it after `Retry-After` until the deadline, and in pieces after a drop or a 413."""
         retries, submit = self._client.retries(), self._client.submit
         while True:
             try:
@@ -425,6 +425,12 @@ class StatementSender:
                     await retries.pause_or_raise(error)
                     if await statement_in_pieces(self._client, statement):
                         submit = self._client.submit_uploaded
+                elif self._client.upload_size.shrinks_after(error, len(statement.encode())):
+                    if submit != self._client.submit or not await statement_in_pieces(
+                        self._client, statement
+                    ):
+                        raise
+                    submit = self._client.submit_uploaded
                 elif submit != self._client.submit and error.code == "wrong-offset":
                     submit = self._client.submit  # the node has lost the pieces
                 elif seconds is None or not await self.pause_in_time(seconds):

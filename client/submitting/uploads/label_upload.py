@@ -55,7 +55,12 @@ async def _put(client: NodeApi, batch: bytes, recorded: RecordedFile, data: byte
         with suppress(NotFoundError, NotANode):  # a proxy may allow only the route for the whole file
             await attach_in_pieces(client, batch, recorded, io.BytesIO(data))
             return
-    await client.put_batch_labels(batch, data)
+    try:
+        await client.put_batch_labels(batch, data)
+    except NotANode as error:
+        if not client.upload_size.shrinks_after(error, len(data)):
+            raise
+        await attach_in_pieces(client, batch, recorded, io.BytesIO(data))
 
 
 async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:

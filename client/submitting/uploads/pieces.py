@@ -1,6 +1,7 @@
 """Sizes upload requests to the connection's speed, so that a dropped connection loses only a few seconds.
 
-Small files share a request. A larger file is sent in pieces, and the node reports how much of it has arrived.
+Small files share a request. A larger file is sent in pieces, and the node reports how much of it has arrived. Requests
+also shrink until they pass a reverse proxy's size limit.
 """
 
 import io
@@ -52,15 +53,19 @@ async def send_in_requests[FileT](
         if count < len(rest):  # parallel requests of equal size would end together, and leave the line idle
             count = random.randint((count + 1) // 2, count)  # noqa: S311
         some, is_in_pieces = rest[: min(count, most) or 1], False
+        size_bytes = sum(map(size_of, some))
         try:
             if put_in_pieces is not None and not count:
                 is_in_pieces = True
                 await put_in_pieces(some[0])
             else:
-                with size.measuring(sum(map(size_of, some))):
+                with size.measuring(size_bytes):
                     await put(some)
             most = min(2 * most, len(files))
         except ClientError as error:
+            is_divisible = not is_in_pieces and (len(some) > 1 or put_in_pieces is not None)
+            if is_divisible and size.shrinks_after(error, size_bytes):
+                continue
             if on_refusal is None or failure_of(error) not in FILE_REFUSALS:
                 if is_in_pieces:  # they were repeated already
                     raise
@@ -103,7 +108,7 @@ async def send_in_pieces(
             is_lost = error.code in {"object-mismatch", "wrong-offset"}
             if is_lost and offset and restarts < RESTARTS_MAX:
                 restarts += 1
-            else:
+            elif not size.shrinks_after(error, len(piece)):
                 await retries.pause_or_raise(error)
             before, offset = offset, await received()
             if offset < before and not is_lost and (restarts := restarts + 1) > RESTARTS_MAX:

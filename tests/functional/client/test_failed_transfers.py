@@ -3,12 +3,13 @@
 import asyncio
 import shutil
 import ssl
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
+from facechain import __version__
 from facechain.cli.main import run
 from facechain.client import NodeApi, UnreachableError, UploadResult, UploadState
 from facechain.client.base import proxy_settings, retries
@@ -90,6 +91,29 @@ async def test_refused_connection_is_repeated_only_once_the_node_has_answered(pa
         monkeypatch.setattr(retries, "pause", start_again)
         assert await client.persistent().get("/healthz") == {"height": 1}
         await second.close()
+
+
+@pytest.mark.parametrize(
+    "path, closes, requests",
+    [("/v1/evidence", 1, 2), ("/v1/objects/missing", 1, 2), ("/v1/evidence", 9, 2), ("/v1/statements", 1, 1)],
+)
+async def test_only_a_post_that_changes_nothing_is_repeated_once_after_a_close(path, closes, requests):
+    arrived = []
+
+    async def answer(request):
+        if request.method == "POST":
+            arrived.append(await request.json())
+            if len(arrived) <= closes:
+                request.transport.close()
+        return web.json_response({"version": __version__})
+
+    app = web.Application()
+    app.router.add_route("*", "/{path:.*}", answer)
+    async with TestServer(app) as server, NodeApi(str(server.make_url(""))) as client:
+        await client.check_version()
+        with pytest.raises(UnreachableError) if closes >= requests else nullcontext():
+            await client.call("POST", path, content={"some": 1})
+    assert arrived == [{"some": 1}] * requests
 
 
 async def test_bad_gateway_fails_at_once_if_the_node_has_never_answered(image_node, pauses):

@@ -2,6 +2,7 @@
 
 import asyncio
 import platform
+import re
 import shutil
 import socket
 import ssl
@@ -12,13 +13,17 @@ from urllib.parse import urlsplit
 
 import pytest
 import truststore
+from aiohttp import web
+from aiohttp.test_utils import TestServer
 
+from facechain.client import NodeApi, UnreachableError
 from facechain.client.base import node_requests, proxy_settings
 from facechain.client.base.proxy_settings import proxy_for
 from facechain.system.authorities import client_context
+from facechain.version import RELEASED
 from support.commands import failure, output
 from support.deadline import wait_until
-from support.nginx import CONFIG, needs_nginx, nginx_command
+from support.nginx import CONFIG, needs_nginx, nginx_command, write_certificate
 from support.noise import contents, noise
 from support.ports import free_ports
 from support.slow_line import SlowLine
@@ -72,6 +77,47 @@ def secure(image_node, start, tmp_path, monkeypatch):
     )
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "fullchain.pem"))
     return f"https://127.0.0.1:{start(nginx_command(tmp_path, site, 'IP:127.0.0.1'), port)}"
+
+
+@pytest.fixture
+def plain(image_node, start, tmp_path):
+    """Starts nginx with its defaults and some further settings, and returns its address."""
+
+    def started(settings=""):
+        (port,) = free_ports(1)
+        target = f"location / {{ proxy_pass {image_node.url}; }}"
+        site = f"server {{ listen 127.0.0.1:{port}; {settings} {target} }}"
+        return f"http://127.0.0.1:{start(nginx_command(tmp_path, site, 'IP:127.0.0.1'), port)}"
+
+    return started
+
+
+@needs_nginx
+@pytest.mark.parametrize(
+    "limit, count, side",
+    [("", 3, 700), ("client_max_body_size 40k;", 2, 200), ("client_max_body_size 40k;", 700, 4)],
+    ids=["default", "large files", "large statement"],
+)
+def test_uploads_shrink_below_a_proxys_size_limit(plain, capsys, *, limit, count, side):
+    folder = noise(count, side)
+    (folder / "points.bin").write_bytes(b"points" * 20_000)
+    options = ("--publish-folder", "--api", plain(limit), "--wait", "1")
+    output(capsys, "fetch", output(capsys, *submit(folder, *options))["link"], "--out", "copy")
+    assert contents(folder) <= contents(Path("copy"))
+    assert Path("log").read_text().count("too large body") < 20
+
+
+@needs_nginx
+def test_error_names_the_proxys_limit_if_the_smallest_piece_is_refused(plain, capsys):
+    command = submit(noise(1, 200), "--api", plain("client_max_body_size 8k;"), "--wait", "1")
+    assert "client_max_body_size" in output(capsys, *command, code=5)["objects"]["skipped"]
+
+
+@needs_nginx
+def test_client_names_itself_and_accepts_a_large_header(plain, capsys):
+    policy = f"set $some {'a' * 3_000}; add_header Content-Security-Policy {'$some' * 10};"
+    firewall = f'if ($http_user_agent != "facechain/{RELEASED}") {{ return 403; }}'
+    assert output(capsys, *submit(noise(1, 8), "--api", plain(policy + firewall)))["objects"] == {"sent": 1}
 
 
 @pytest.fixture
@@ -145,6 +191,47 @@ def test_unknown_authority_is_refused_and_the_next_step_names_the_variable(
     monkeypatch.setattr(platform, "system", lambda: system)
     code, text = failure(capsys, command, secure + PAGE)
     assert (code, "is not trusted" in text, "set SSL_CERT_FILE" in text) == (4, True, True), text
+
+
+@needs_nginx
+def test_advice_does_not_repeat_the_variable_that_is_set(secure, tmp_path, monkeypatch, capsys):
+    (other := tmp_path / "other").mkdir()
+    monkeypatch.setenv("SSL_CERT_FILE", file := str(write_certificate(other, "IP:127.0.0.1")[0]))
+    assert f"intermediate ones to {file}" in failure(capsys, "fetch", secure + PAGE)[1]
+
+
+@needs_nginx
+async def test_authority_without_a_key_usage_is_refused_until_the_advice_is_followed(monkeypatch):
+    def openssl(words):
+        subprocess.run(
+            ["openssl", "req", "-config", "bare.cnf", *words.split()], check=True, capture_output=True
+        )
+
+    Path("bare.cnf").write_text("[req]\ndistinguished_name=name\n[name]\n")
+    authority = "-x509 -subj /CN=Lab -out ca.pem -addext basicConstraints=critical,CA:true"
+    openssl(f"{authority} -newkey ed25519 -nodes -keyout ca.key")
+    openssl(
+        "-CA ca.pem -CAkey ca.key -subj /CN=node -newkey ed25519 -nodes -keyout node.key -out node.pem "
+        "-addext subjectAltName=IP:127.0.0.1 -addext authorityKeyIdentifier=keyid"
+    )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain("node.pem", "node.key")
+    monkeypatch.setenv("SSL_CERT_FILE", "ca.pem")
+
+    async def status_of(url):
+        async with NodeApi(url) as client:
+            with pytest.raises(UnreachableError) as failed:
+                await client.status()
+        return failed.value
+
+    node = TestServer(web.Application())
+    await node.start_server(ssl=context)
+    async with node:
+        refusal = await status_of(url := str(node.make_url("")))
+        assert refusal.code == "untrusted-certificate"
+        usage = re.search(r"keyUsage=[\w,]+\w", refusal.advice)[0]
+        await asyncio.to_thread(openssl, f"{authority} -key ca.key -addext {usage}")
+        assert (await status_of(url)).status == 404
 
 
 @needs_nginx

@@ -48,7 +48,7 @@ async def test_no_cookie_is_kept_and_no_compression_is_requested(serve):
 
     async with NodeApi((await serve(handler)).replace("127.0.0.1", "localhost")) as api:
         await api.get("/")
-        assert set(await api.get("/")) == {"Host", "Accept"}
+        assert set(await api.get("/")) == {"Host", "Accept", "User-Agent"}
 
 
 async def test_wait_gives_up_on_a_frozen_node(serve, monkeypatch):
