@@ -571,6 +571,10 @@ class Node:
         """Add consecutive blocks that this node mined to the chain."""
         return await self.hub.submit_blocks(blocks)
 
+    def was_uploaded(self, batch: bytes) -> bool | None:
+        upkeep = self.hub.images.upkeep
+        return None if upkeep is None else upkeep.was_uploaded(batch)
+
     def status(self) -> RuntimeStatus:
         """Return the node's runtime status: version, uptime, synchronisation progress and mining."""
         sync, now = self.hub.sync, time.monotonic()

@@ -255,6 +255,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "in a block.",
         "holders": "With the receipt `relayed`: the number of other nodes that have the statement.",
         "refused": "The rule that the statement broke, for as long as this node remembers it.",
+        "uploaded": "For a batch's first part: whether its files were ever uploaded, even if they are lost now. Null "
+        "if this node cannot tell.",
     },
     "get_batch_images": {
         "images.held": "Whether this node has the file.",

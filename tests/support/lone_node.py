@@ -103,6 +103,9 @@ class LoneNode:
     def now_ms(self) -> int:
         return self.clock.now_ms
 
+    def was_uploaded(self, _batch: bytes) -> None:
+        """This node does not count its sets."""
+
     def status(self) -> RuntimeStatus:
         return RuntimeStatus(
             version="0.15.0",

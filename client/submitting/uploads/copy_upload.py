@@ -5,7 +5,7 @@ is signed, nothing is written to the outbox or the copy, and the batch keeps its
 """
 
 import io
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -218,11 +218,9 @@ async def _first_uploads(
 
     Such a batch must pass the `gate`.
     """
-    sets = (await client.status()).content.get("data_sets") or {}
-    named = {item["id"]: item for item in sets.get("others", ())}
     kept, warnings = list(others), []
     for batch in (*own, *others):
-        if not await _was_kept_back(client, batch, named.get(batch.parts[0].hex(), {}), is_own=batch in own):
+        if not await _was_kept_back(client, batch, is_own=batch in own):
             continue
         lists = await _BatchRepair(client, copy, batch, dry_run=True, upload=False).run()
         if batch in others and (batch.saved is not None or lists.held):
@@ -238,19 +236,15 @@ async def _first_uploads(
     return kept, warnings
 
 
-async def _was_kept_back(
-    client: NodeApi, batch: CopiedBatch, on_node: Mapping[str, Any], *, is_own: bool
-) -> bool:
+async def _was_kept_back(client: NodeApi, batch: CopiedBatch, *, is_own: bool) -> bool:
     """Return whether a batch's files were never uploaded. Without the author's outbox, that is only likely."""
     if batch.saved is not None and (receipt := await in_thread(batch.saved.receipt)):
         return UploadResult.from_json(receipt["objects"]).files_state is UploadState.KEPT_BACK
-    if on_node.get("never_uploaded"):
-        return True
-    if on_node.get("state") == "lost":
-        return False
+    if (was_uploaded := (await client.statement(batch.parts[0])).content.get("uploaded")) is not None:
+        return not was_uploaded
     missing = await client.missing_objects(batch.images)
     held = [digest for digest in batch.images if digest not in missing]
-    # The status names few sets, and none just after a start. Images that came with another batch prove no upload.
+    # Images that came with another batch prove no upload.
     sample = held[:: len(held) // SAMPLE_IMAGES + 1]
     return not held or (is_own and all(image.claims > 1 for image in await client.find(sample)))
 

@@ -186,6 +186,10 @@ class NodePort(Protocol):
         """Return the node's current version, sync progress and mining status."""
         ...
 
+    def was_uploaded(self, batch: bytes) -> bool | None:
+        """Return whether any node was given the files of the batch with this first part. None if that is not known."""
+        ...
+
     def clock_trouble(self) -> ClockTrouble | None:
         """Return what is wrong with this machine's clock, or None if it seems correct."""
         ...

@@ -250,11 +250,10 @@ async def get_statement(request: web.Request) -> web.Response:
                 statement_id, lambda snapshot, pooled: statement_bytes(snapshot, statement_id, pooled)
             )
         )
-    return web.json_response(
-        await context.statement_view(
-            statement_id, lambda snapshot, pooled: statement_view(snapshot, statement_id, pooled)
-        )
+    view = await context.statement_view(
+        statement_id, lambda snapshot, pooled: statement_view(snapshot, statement_id, pooled)
     )
+    return web.json_response(view | {"uploaded": context.node.was_uploaded(statement_id)})
 
 
 async def get_batches_by_root(request: web.Request) -> web.Response:

@@ -243,6 +243,14 @@ class SetTally:
             others=tuple(islice(named, NAMED_MAX)),
         )
 
+    def was_uploaded(self, set_id: bytes) -> bool | None:
+        """Return whether any node was given a set's files, even if they are lost now. None if that is not known."""
+        if (counts := self.counts.get(set_id)) is None:
+            return None
+        if counts.is_never_uploaded:
+            return False
+        return True if self.not_whole.get(set_id, SetState.WHOLE) in {SetState.WHOLE, SetState.LOST} else None
+
     def _holding(self, set_id: bytes, author: bytes, state: SetState) -> SetHolding:
         counts = None if state is SetState.NOT_COUNTED else self.counts[set_id]
         return SetHolding(

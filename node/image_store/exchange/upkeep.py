@@ -278,6 +278,9 @@ class ImageUpkeep:
             if counts.needs_attempt:
                 self._mirror.want(self._catalogue.sets[set_id])
 
+    def was_uploaded(self, set_id: bytes) -> bool | None:
+        return self._tally.was_uploaded(set_id)
+
     def _summarise(self) -> None:
         if self.missing_files is not None:  # before the first full pass, the total is unknown
             self.data_sets = self._tally.summary(mirror=self._folders.policy.is_mirror)

@@ -16,6 +16,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.payloads import Retract
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.media.dataset.file_list import ListedFile, encode_list
+from facechain.node.image_store.due import holdings
 from facechain.node.image_store.exchange import upkeep
 from facechain.node.image_store.exchange.sets import attempt, serving, set_writer, sources
 from facechain.node.image_store.storage import mirror_policy
@@ -34,6 +35,7 @@ from facechain.node.wire.messages import IMAGES, GetSetFiles, SetFiles
 from support import mirrors
 from support.chain import ADMIN, STRANGER, SUBMITTER, keys
 from support.file_requests import ask, offer, on_disk, path, put, register
+from support.live import TOKEN
 from support.live_folders import contents_in, paths_in
 from support.mirrors import (
     LARGE,
@@ -655,3 +657,27 @@ async def test_peer_that_connects_anew_for_each_turn_does_not_keep_a_mirror_from
         await library.until(lambda: sending.done() or library.node.status().data_sets.whole)
         assert sending.cancel(), sending.exception()
         assert len(turns) < (24 << 20) // CHUNK // 2
+
+
+async def test_upload_only_asks_about_a_lost_batch_only_if_it_was_kept_back(
+    lab, authors, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(holdings, "NAMED_MAX", 0)
+    monkeypatch.setenv("FACECHAIN_API_TOKEN", TOKEN)
+    public, kept_back = await publish(lab, authors, PICTURES[:1]), authors.batch(SUBMITTER, PICTURES[1:2])
+    await authors.mine(lab, kept_back)
+    await lab.until(lambda: lab.node.was_uploaded(public.id) and lab.node.was_uploaded(kept_back.id) is False)
+
+    async def upload(picture):
+        (copy := tmp_path / "copy.png").write_bytes(picture.data)
+        options = ["--api", f"http://{lab.addresses.api}", "--data-dir", str(tmp_path / "nobody")]
+        return await asyncio.to_thread(run, ["submit", "--batch", str(copy), "--upload-only", *options])
+
+    for is_noticed in (False, True):
+        copies_on(lab, PICTURES[0].file_hash)[0].unlink()
+        if is_noticed:
+            await lab.node.hub.images.upkeep.survey()
+            await lab.node.hub.images.upkeep.count()
+        assert await upload(PICTURES[0]) == 0
+    assert await upload(PICTURES[1]) == 5
+    assert list(kept(lab).values()) == [PICTURES[0].data]
