@@ -680,4 +680,5 @@ async def test_upload_only_asks_about_a_lost_batch_only_if_it_was_kept_back(
             await lab.node.hub.images.upkeep.count()
         assert await upload(PICTURES[0]) == 0
     assert await upload(PICTURES[1]) == 5
-    assert list(kept(lab).values()) == [PICTURES[0].data]
+    assert copies_on(lab, PICTURES[0].file_hash)
+    assert not copies_on(lab, PICTURES[1].file_hash)
