@@ -45,3 +45,16 @@ def test_cached_weights_need_no_connection(tmp_path):
     file.parent.mkdir(parents=True)
     file.touch()
     assert resnet_weights.WEIGHTS.download() == file
+
+
+def test_first_request_waits_as_long_as_the_user_has_set(monkeypatch):
+    ask, timeouts = huggingface_hub.get_hf_file_metadata, []
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_ETAG_TIMEOUT", 60)
+    monkeypatch.setattr(
+        huggingface_hub,
+        "get_hf_file_metadata",
+        lambda url, timeout: timeouts.append(timeout) or ask(url, timeout=timeout),
+    )
+    with pytest.raises(CheckpointError, match="refused"):
+        resnet_weights.WEIGHTS.download()
+    assert timeouts == [60]

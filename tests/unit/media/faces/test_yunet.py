@@ -58,6 +58,9 @@ def anonymize_with_hub(content, folder, out="out"):
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         inherited = {key: value for key, value in os.environ.items() if not key.startswith("HF_")}
         hub = {"HF_ENDPOINT": f"http://127.0.0.1:{server.server_port}", "HF_HOME": str(folder / "hub")}
+        hub |= dict.fromkeys(
+            ("HF_HUB_ETAG_TIMEOUT", "HF_HUB_DOWNLOAD_TIMEOUT"), "1500000000"
+        )  # too much for poll
         done = subprocess.run(
             [sys.executable, "-m", "facechain", "anonymize", folder / "view.png", "--out", folder / out],
             env=inherited | hub | {"HF_HUB_DISABLE_TELEMETRY": "1", "no_proxy": "127.0.0.1"},
