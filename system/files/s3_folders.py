@@ -117,7 +117,7 @@ class S3Client:
         self._lock = threading.Lock()
         self._renewed_at = -math.inf
         self._adjusted: object = None
-        """The client of botocore whose timeouts and checks have been adjusted."""
+        """The client of botocore whose timeouts have been adjusted."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return partial(S3Client, waits_out_throttling=self._waits_out_throttling), (self._options,)
@@ -244,9 +244,6 @@ class S3Client:
                 client.meta.events.register("needs-retry.s3", _stop_after_second_timeout, unique_id=__name__)
                 lengthen = partial(_lengthen_timeout, client.meta.config.read_timeout)
                 client.meta.events.register("before-call.s3.PutObject", lengthen, unique_id=f"{__name__}.put")
-                client.meta.events.register(
-                    "after-call.s3.GetObject", _skip_checksum_of_part, unique_id=f"{__name__}.get"
-                )
                 self._adjusted = client
 
     def _renew(self, refused: object) -> bool:
@@ -294,6 +291,8 @@ def _new_file_system(options: Mapping[str, object]) -> Any:
             f"the package needed for S3 is not installed ({error})", advice=install_advice("s3")
         ) from error
     files = s3fs.S3FileSystem(use_listings_cache=False, skip_instance_cache=True)
+    # Every read asks for a range, and providers disagree about which checksum belongs to one.
+    options = {**options, "response_checksum_validation": "when_required"}
     files.config_kwargs = deepcopy({**options, **files.config_kwargs})  # the user's settings of fsspec win
     files.retries = 1
     files.close_session = partial(_close_session, s3fs.S3FileSystem.close_session)
@@ -321,18 +320,6 @@ def _stop_after_second_timeout(attempts: int, caught_exception: Exception | None
 def _lengthen_timeout(seconds: float | None, context: dict[str, Any], **_: object) -> None:
     if seconds:
         context["read_timeout"] = UPLOAD_TIMEOUTS * seconds
-
-
-def _skip_checksum_of_part(http_response: Any, parsed: dict[str, Any], **_: object) -> None:
-    """Keep botocore from comparing a part of an object with a checksum, which some providers send for the whole.
-
-    A range that covers the whole object is still checked.
-    """
-    from aiobotocore.response import StreamingBody
-
-    size_bytes = parsed.get("ContentLength")
-    if "ContentRange" in parsed and parsed["ContentRange"].rpartition("/")[2] != str(size_bytes):
-        parsed["Body"] = StreamingBody(http_response.raw, size_bytes)
 
 
 def _download(file: S3Path, size_bytes: int | None, files: Any, *, timeout: float | None = None) -> bytes:

@@ -302,15 +302,13 @@ def test_a_refused_checksum_names_the_setting_that_helps(proxy, open_files, url,
     assert ImageStore(url).put(ONE.data) == ONE.file_hash
 
 
-def test_checksum_of_the_whole_object_is_compared_only_with_the_whole_object(proxy, url):
+def test_intact_object_is_read_whatever_checksum_comes_with_a_range(proxy, url):
     client, file = S3Client(), location_of(f"{url}/file")
     client.write(file, ONE.data)
-    proxy.headers["x-amz-checksum-crc32"] = b64encode(zlib.crc32(ONE.data).to_bytes(4, "big")).decode()
-    assert client.read(file, 16) == ONE.data[:16]
-    assert client.read(file, len(ONE.data) + 1) == ONE.data
-    proxy.headers["x-amz-checksum-crc32"] = b64encode(bytes(4)).decode()
-    with pytest.raises(S3Error):
-        client.read(file, len(ONE.data) + 1)
+    for checksum in (zlib.crc32(ONE.data), 0):  # that of the whole object, and one of its parts' checksums
+        proxy.headers["x-amz-checksum-crc32"] = b64encode(checksum.to_bytes(4, "big")).decode()
+        assert client.read(file, 16) == ONE.data[:16]
+        assert client.read(file, None) == ONE.data
 
 
 def test_a_silent_server_is_asked_only_twice(proxy, url):
