@@ -65,7 +65,7 @@ from facechain.node.settings.exposure import who_gets_files
 from facechain.node.settings.last_start import note_mirror
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
-from facechain.node.store.errors import StoreError
+from facechain.node.store.errors import StoreError, StoreLost
 from facechain.node.store.interface import Store
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.sync.equivocation import Equivocations
@@ -288,6 +288,7 @@ class Node:
             ListenFailed: a port is taken.
             WrongNetworkPeers: no peer of `--peers` belongs to this network.
             UpgradeNeeded: the chain reached a protocol version that this node does not implement.
+            StoreLost: the store's memory map could not be enlarged.
         """
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self.chain_writer)
@@ -332,6 +333,7 @@ class Node:
                     tasks.create_task(self.peering.run(self._local(port)), name="peers"),
                     tasks.create_task(self.version_watch.run(), name="version watch"),
                     tasks.create_task(self._watch_clock(), name="clock watch"),
+                    tasks.create_task(self._watch_store(), name="store watch"),
                 ]
                 if self._final_blocks is not None:
                     running.append(tasks.create_task(self._final_blocks.run(), name="final blocks"))
@@ -352,6 +354,18 @@ class Node:
         while True:
             with contextlib.suppress(StoreError):  # the advice may need old headers
                 self.clock_trouble()
+            await asyncio.sleep(WATCH_SECONDS)
+
+    async def _watch_store(self) -> None:
+        """Stop the node once its store is lost. Unlike a full disk, that cannot pass while the process runs."""
+        while True:
+            try:
+                with self.chain.store.read():
+                    pass
+            except StoreLost:
+                raise
+            except StoreError:
+                pass
             await asyncio.sleep(WATCH_SECONDS)
 
     def _local(self, port: int) -> LocalNode:

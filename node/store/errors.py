@@ -57,6 +57,12 @@ class StoreFull(StoreError):
     code = "store-full"
 
 
+class StoreLost(StoreError):
+    """LMDB could not enlarge its memory map, and has closed the store. All committed data is on disk."""
+
+    code = "store-lost"
+
+
 class StoreCorrupt(StoreError):
     """The data file is truncated, corrupt or not an LMDB file."""
 

@@ -26,6 +26,10 @@ LMDB reports a write that ran out of space as a general I/O error (EIO).
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _ADVICE: Final[dict[int, str]] = {
     errno.EACCES: Step("run ", DOCTOR, ", which checks whether the store's files belong to another user"),
+    errno.ENOMEM: (
+        "raise the limit on this process's address space (`ulimit -v`, or LimitAS in systemd), and start it again; "
+        "the store has lost nothing"
+    ),
     **dict.fromkeys(
         (errno.ENODEV, errno.ENOLCK, errno.ENOTSUP, errno.ENOSYS),
         "put the data directory on a local disk, because this file system cannot map or lock files",

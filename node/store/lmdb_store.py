@@ -15,16 +15,17 @@ from typing import Final
 
 import lmdb
 
+from facechain.consensus.base.display import size_text
 from facechain.node.repair_advice import FULL_STORE
 from facechain.system.files.atomic_write import staged
 from facechain.system.files.synced import make_folders
 from facechain.system.new_file_owner import creating_files
 
 from .backup_marker import release_backup
-from .errors import StoreError, StoreFull, StoreSchema
+from .errors import StoreError, StoreFull, StoreLost, StoreSchema
 from .instance_lock import InstanceLock
 from .interface import Reader, Store, Writer
-from .lmdb_errors import store_error, translated_errors
+from .lmdb_errors import store_error
 from .lmdb_file_check import DATA_NAME, check_file
 from .lmdb_transaction import LmdbReader, LmdbWriter, MapIsFull
 from .meta_keys import stored_number
@@ -177,8 +178,15 @@ class LmdbStore(Store):
                 f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes", advice=FULL_STORE
             )
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
-        with self._gate.alone(), translated_errors(self._folder):
-            self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))
+        wanted = min(_round_up(now + step), MAP_BYTES_MAX)
+        with self._gate.alone():
+            try:
+                self._environment.set_mapsize(wanted)
+            except lmdb.Error as error:  # the old map is gone by then
+                cause = store_error(error, self._folder)
+                message = f"cannot enlarge the store's memory map to {size_text(wanted)}: {cause.args[0]}"
+                self._gate.lost = StoreLost(message, advice=cause.advice)
+                raise self._gate.lost from error
 
 
 def _create_file(folder: Path) -> None:

@@ -8,10 +8,11 @@ deadlocking.
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from copy import copy
 from threading import Condition, get_ident
 from typing import Final
 
-from .errors import StoreBusy, StoreClosed, StoreMisuse
+from .errors import StoreBusy, StoreClosed, StoreLost, StoreMisuse
 
 DRAIN_SECONDS_MAX: Final = 30.0
 """How long resizing or closing the store waits for open reads. Keeping a read open for longer is a bug."""
@@ -26,6 +27,8 @@ class StoreLocks:
         self._writer: int | None = None
         self._draining = False
         self._closed = False
+        self.lost: StoreLost | None = None
+        """The failure after which the store admits nobody."""
         self._drain_seconds = drain_seconds
 
     @contextmanager
@@ -111,5 +114,7 @@ class StoreLocks:
             )
 
     def _check_open(self) -> None:
+        if self.lost is not None:
+            raise copy(self.lost)
         if self._closed:
             raise StoreClosed("the store is closed", advice="open it again")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import resource
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,7 +21,7 @@ from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.keys.keystore import Keystore, read_key_file
 from support.chain import make_batch
 from support.deadline import wait_until
-from support.node_processes import WarmNodeProcess
+from support.node_processes import NodeProcess, WarmNodeProcess
 from support.pictures import make_picture, picture_batch
 
 MINE = ("--mine", "--mining-key", PRODUCER)
@@ -150,6 +151,36 @@ def test_a_node_whose_disk_is_full_ends_in_order(network: NetworkRecord) -> None
         wait_until(lambda: client.store()["state"] == "failing", seconds=60, what="the store fails")
         assert node.end() == 0
         assert "Traceback" not in (node.data_dir / "output.log").read_text()
+
+
+class NodeWithoutAddressSpace(NodeProcess):
+    """Starts with a small memory map, and then asks for one that no machine can provide."""
+
+    def command(self):
+        script = (
+            "from facechain.node.store import lmdb_store as store; from facechain.cli.main import main\n"
+            "store.LmdbStore.open.__kwdefaults__['map_bytes'], store.MAP_BYTES_MAX = 2**21, 2**60\n"
+            "store._round_up = lambda size: size if size <= 2**21 else 2**60\n"
+            "main()"
+        )
+        return [sys.executable, "-c", script, *self.arguments]
+
+
+def test_node_stops_with_the_cause_and_loses_nothing_if_its_map_cannot_grow(network):
+    token, taken = network.wallet.api_token_file.read_text().strip(), []
+    with NodeWithoutAddressSpace(network.root / "node-1", network.genesis_file) as node:
+        for statement in batches(network):
+            if Client(node, token).ask("POST", "/v1/statements", statement.encode())[0] != 202:
+                break
+            taken.append(statement)
+        assert node.process.wait(30) == 5
+    log = (node.data_dir / "output.log").read_text()
+    assert "error: store-lost: cannot enlarge" in log
+    assert "ulimit -v" in log.splitlines()[-1]
+    assert "closed/deleted" not in log
+    assert "Traceback" not in log
+    with WarmNodeProcess(network.root / "node-1", network.genesis_file) as node:
+        assert Client(node, token).get("/v1/status")["mempool"]["statements"] == len(taken) > 0
 
 
 def check_failing(client: Client, node: WarmNodeProcess) -> None:
