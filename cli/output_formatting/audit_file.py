@@ -12,12 +12,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+from facechain.cli.common.output import say
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.client.auditing.image.evidence_json import printable_name
 from facechain.client.auditing.image.image_reading import read_image_file
 from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.media.pixels.pixel_hashing import file_hash
 from facechain.system.errors import FileRejected
+from facechain.system.files.locks import take_turn
 
 from .audit_file_reader import read_audit_file
 from .bulk_audit_lines import (
@@ -61,8 +63,8 @@ class AuditFile:
         self._rows = {row.subject: row for row in self._earlier.rows}
         self._adds_regenerated = regenerate and "regenerated" in (self._earlier.columns or COLUMNS)
         self._has_hashes = "file_hash" in (self._earlier.columns or COLUMNS)
-        file.seek(self._earlier.kept_bytes)
-        file.truncate()
+        if file.tell() > self._earlier.kept_bytes:
+            file.truncate(self._earlier.kept_bytes)
         if self._earlier.needs_line_end:
             self._write_line("")
         if self._is_csv and not self._earlier.columns:
@@ -168,11 +170,20 @@ def _hash_of(read: Callable[[], bytes]) -> bytes | None:
 
 @contextmanager
 def open_audit_file(path: Path, *, regenerate: bool = False) -> Iterator[AuditFile]:
-    """Open or create an `audit --out` file. Raises UsageError for an unknown suffix or unrelated content."""
+    """Open or create an `audit --out` file, and wait until no other audit uses it.
+
+    Raises UsageError for an unknown suffix or unrelated content.
+    """
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
         raise UsageError(f"--out must be a .csv or .jsonl file, not {str(path)!r}")
-    if not path.exists():
-        path.touch()
-    with path.open("r+b") as file:
-        yield AuditFile(path, file, regenerate=regenerate)
+    with path.open(
+        "a+b"
+    ) as file:  # appending overwrites nothing, even where the lock does not reach other hosts
+        try:
+            turn = take_turn(path, wait=False)
+        except BlockingIOError:
+            say(f"waiting for another audit that writes to {path}")
+            turn = take_turn(path)
+        with turn:
+            yield AuditFile(path, file, regenerate=regenerate)

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -196,6 +197,7 @@ def evaluate(
         device=where,
         device_option=device,
         out=out,
+        beside=beside,
         as_json=as_json,
         verbose=verbose,
     )
@@ -215,6 +217,7 @@ class _Request:
     device: Device
     device_option: str
     out: Path | None
+    beside: Path | None
     as_json: bool
     verbose: bool
 
@@ -230,6 +233,7 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
         check_out_folder,
         is_registered_from,
         join_earlier,
+        read_earlier,
     )
     from facechain.gan.models.generators.load_generator import open_any_generator, rules_of_generator
     from facechain.gan.models.generators.measurements import open_measurement_folder, with_measurements
@@ -237,6 +241,7 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
     from facechain.gan.training.collapse import Distinctness
     from facechain.gan.training.run_verdict import FEW_FACES
     from facechain.media.dataset.layout import STAGE_FILE
+    from facechain.system.files.locks import take_turn
 
     data, out, (loaded, stages) = request.data, request.out, open_any_generator(source)
     if out is not None:
@@ -254,13 +259,14 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
             on_progress=report,
             open_secret=_secret,
         )
-    if earlier is not None:
-        result = join_earlier(result, earlier, on_warning=say_warning)
-    written = out
-    if out is not None:
-        written = open_measurement_folder(out, loaded) if is_registered_from(out, loaded) else out
-        document, stages = evaluation.write_evaluation(result, written), with_measurements(loaded, stages)
-        write_stages(written, extend(stages, evaluation.evaluation_record(result, document, stages)))
+    written = open_measurement_folder(out, loaded) if out and is_registered_from(out, loaded) else out
+    with nullcontext() if out is None else take_turn(out):  # other commands may have added results meanwhile
+        if request.beside is not None:
+            result = join_earlier(result, read_earlier(request.beside), on_warning=say_warning)
+        if written is not None:
+            stages = with_measurements(loaded, open_any_generator(source)[1])
+            document = evaluation.write_evaluation(result, written)
+            write_stages(written, extend(stages, evaluation.evaluation_record(result, document, stages)))
     request.show(result, f"the generator {source} (SHA-256 {loaded.digest.hex()[:12]})")
     if warning := evaluation.framing_warning(result.generated, loaded, faces):
         say_warning(warning)

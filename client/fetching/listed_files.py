@@ -1,7 +1,8 @@
 """Downloads the images and attachments of a file list to their paths, and verifies each file's hash."""
 
+import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,7 +13,9 @@ from facechain.client.base.errors import NotFoundError, RefusedError, Unreachabl
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests
 from facechain.media.dataset.file_list import shard_holding
+from facechain.system.file_locks import RETRY_SECONDS
 from facechain.system.files.bounded_read import MAX_FILE_BYTES
+from facechain.system.files.locks import take_turn
 from facechain.system.files.synced import sync_tree
 
 from .fetch_nodes import FetchNodes, is_gone
@@ -174,13 +177,22 @@ class AttachmentFiles:
     async def _get(self, client: NodeApi, files: Sequence[ListedFile]) -> None:
         try:
             if files and files[0].size_bytes > PIECE_BYTES:
-                await self._get_large(client, files[0])
+                with await self._turn():
+                    for file in await in_thread(list, self._lacking(files)):
+                        await self._get_large(client, file)
             elif files:
                 sent = await client.attachments(self._batch, [file.digest for file in files])
                 await in_thread(self._save_all, files, sent)
         except (NotFoundError, RefusedError) as error:
             self._is_gone |= is_gone(error)
             self._missing += files
+
+    async def _turn(self) -> ExitStack:
+        """Wait until no other fetch downloads a large file into this folder, since both would append to one file."""
+        while True:
+            with suppress(BlockingIOError):
+                return take_turn(Path(self._tree.root), wait=False)
+            await asyncio.sleep(RETRY_SECONDS)
 
     def _lacking(self, files: Iterable[ListedFile]) -> Iterator[ListedFile]:
         for file in files:

@@ -54,10 +54,10 @@ class TreeWriter:
         self, root: Path, time_ms: int, files: Iterable[ListedFile], written: WrittenFiles | None = None
     ) -> None:
         """Set up a writer for the file list `files`. `time_ms` is the time of the batch's block."""
-        self._root = os.path.realpath(root)
+        self.root = os.path.realpath(root)
         self._block_time_s, self._files = time_ms // 1_000, files
         self._written = written or WrittenFiles()
-        self._folders = {"": self._root}
+        self._folders = {"": self.root}
         """The location on disk of each folder that was verified to be a real folder inside the root."""
 
     def begin(self) -> None:
@@ -66,7 +66,7 @@ class TreeWriter:
         The root folder must exist.
         """
         absent = (file.path for file in self._files if self._is_absent_or_short(file))
-        self._written.open(self._root, absent, self._state)
+        self._written.open(self.root, absent, self._state)
 
     def _is_absent_or_short(self, file: ListedFile) -> bool:
         state = self._state(file.path)
@@ -79,7 +79,7 @@ class TreeWriter:
         The time is an odd second that depends on the root's inode. Unzipped files lack it because zip stores
         only even seconds, and copied files because a copy of the folder has another inode.
         """
-        return ((self._block_time_s - 1 - Path(self._root).stat().st_ino * 2 % _DAY_SECONDS) | 1) * 10**9
+        return ((self._block_time_s - 1 - Path(self.root).stat().st_ino * 2 % _DAY_SECONDS) | 1) * 10**9
 
     @cached_property
     def _clashing(self) -> frozenset[str]:
@@ -123,11 +123,11 @@ class TreeWriter:
         return next(filter(os.path.lexists, others), place)
 
     def _on_disk(self, path: str) -> str:
-        return self._place(path) or f"{self._root}/{path}"
+        return self._place(path) or f"{self.root}/{path}"
 
     def name_on_disk(self, path: str) -> str:
         """Return `path` as it is stored on disk, where a Mac may have put its accents in another Unicode form."""
-        return self._on_disk(path).removeprefix(f"{self._root}/")
+        return self._on_disk(path).removeprefix(f"{self.root}/")
 
     def _is_too_long(self, path: str) -> bool:
         """Return whether a path is too long for this system.
@@ -135,7 +135,7 @@ class TreeWriter:
         A file is first written under a temporary name in its folder, so that name must fit too.
         """
         spare = max(_TEMPORARY_NAME_CHARACTERS - len(path.rpartition("/")[2]), 0)
-        return is_too_long(f"{self._root}/{path}{'_' * spare}")
+        return is_too_long(f"{self.root}/{path}{'_' * spare}")
 
     def unsupported(self, paths: Iterable[str]) -> dict[str, str]:
         """Return the `paths` that this system does not support, each with the reason.
@@ -214,7 +214,7 @@ class TreeWriter:
         return True
 
     def _partial(self, digest: bytes) -> str:
-        return f"{self._root}/.facechain-{digest.hex()}.part"
+        return f"{self.root}/.facechain-{digest.hex()}.part"
 
     def partial_bytes(self, digest: bytes) -> int:
         """Return the size of a partial download, or 0 if there is none.

@@ -29,6 +29,16 @@ def acquire(path: Path, flags: int, *, wait: bool, mode: int = 0o600, forks_keep
     return stack
 
 
+def take_turn(path: Path, *, wait: bool = True) -> ExitStack:
+    """Lock an existing file or folder that several commands may update, if its file system has locks."""
+    try:
+        return acquire(path, FOLDER_FLAGS if path.is_dir() else os.O_RDWR, wait=wait, forks_keep=False)
+    except BlockingIOError:
+        raise
+    except OSError:  # any other cause recurs when the caller writes
+        return ExitStack()
+
+
 @contextmanager
 def file_lock(path: Path, *, wait: bool = False, mode: int = 0o600) -> Iterator[None]:
     """Hold an exclusive lock on a file inside a `with` block. The file is created if needed.

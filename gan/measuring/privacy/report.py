@@ -63,6 +63,7 @@ from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, 
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.model_privacy import attacks_outcome
+from facechain.system.files.locks import take_turn
 from facechain.system.install_advice import install_advice
 
 from .attack_metrics import (
@@ -275,14 +276,16 @@ def report_on(
     guarantee = _guarantee(before)
     framing_warning = _framing_warning(training, generated)
     record = _record(before, attacks, _published(measured, neighbours, framing_warning), guarantee)
-    kept = [stage for stage in before if stage.label != LABEL]
+    with take_turn(folder):  # an evaluation may have added its record meanwhile
+        kept = [stage for stage in _records_of(folder) if stage.label != LABEL]
+        stage_file = write_stages(open_measurement_folder(folder, loaded), [*kept, record])
     return PrivacyReport(
         guarantee=guarantee,
         attacks=attacks,
         measured=measured,
         missing=(*uncalibrated, *missing, *more, *unverified),
         sheet=sheet,
-        stage=write_stages(open_measurement_folder(folder, loaded), [*kept, record]),
+        stage=stage_file,
         person=person_guarantee(guarantee, faces, training),
         tests_copying=neighbours.is_conclusive and framing_warning is None,
         framing_warning=framing_warning,

@@ -1,12 +1,14 @@
 """Audits of many images in one go: what is asked, written, gone on with and told in the end."""
 
 import csv
+import errno
 import hashlib
 import io
 import json
 import os
 import shutil
 import tarfile
+import threading
 import zipfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -15,9 +17,11 @@ from typing import Any
 import pytest
 
 from facechain.cli.main import run
+from facechain.cli.output_formatting.audit_file import AuditFile
 from facechain.client import AsyncNodeClient, NodeClient
 from support.api_thread import ApiThread
 from support.commands import Capture, failure, output
+from support.deadline import wait_until
 from support.pictures import altered, make_picture
 from support.submitting import images, produced, submit
 
@@ -111,6 +115,33 @@ def test_a_repeated_command_goes_on_where_it_stopped(
     (faces / "00000009.png").write_bytes(b"no picture")
     assert output(capsys, *command, code=3)["results"] == {"verified": 4, "unreadable": 1}
     assert output(capsys, *command, "--api", silent, code=3)["audited"] == 5
+
+
+@pytest.mark.parametrize("has_locks", [True, False])
+def test_two_audits_with_one_file_keep_all_results(faces, tmp_path, monkeypatch, has_locks):
+    """The second audit starts when the first has opened the file, and runs until it ends or has to wait."""
+    out, files, codes = tmp_path / "answers.csv", sorted(map(str, faces.glob("*.png"))), []
+    second = threading.Thread(target=lambda: codes.append(run(["audit", *files[2:], "--out", str(out)])))
+    add, waits = AuditFile.add, []
+
+    def add_later(*arguments):
+        if second.ident is None:
+            second.start()
+            wait_until(lambda: codes or waits, seconds=30, what="the second audit")
+        add(*arguments)
+
+    def refuse(*_, **__):
+        raise OSError(errno.ENOLCK, "No locks available")
+
+    monkeypatch.setattr(AuditFile, "add", add_later)
+    monkeypatch.setattr("facechain.cli.output_formatting.audit_file.say", waits.append)
+    if not has_locks:
+        monkeypatch.setattr("facechain.system.files.locks.acquire", refuse)
+    assert run(["audit", *files[:2], "--out", str(out)]) == 0
+    second.join()
+    assert codes == [0]
+    assert bool(waits) == has_locks
+    assert sorted(row["subject"] for row in rows(out)) == files
 
 
 def test_a_node_that_does_not_answer_ends_it(

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.client import AsyncNodeClient, NodeApi, NodeClient
+from facechain.client import AsyncNodeClient, NodeApi, NodeClient, read_link
 from facechain.client.base.errors import CheckFailedError, UnreachableError
 from facechain.client.batch import published_folder
 from facechain.client.fetching.tree_writer import TreeWriter
@@ -325,6 +325,19 @@ def test_wrong_files_from_a_node_are_not_saved(capsys):
     ends = ("attachments/download", sha256(LARGE).hex())
     found = asyncio.run(fetch_with(lambda path, body: body.upper() if path.endswith(ends) else body))
     assert (found.failed.keys(), read_tree("theirs")) == ({"a.txt", "large"}, FACES)
+
+
+def test_two_fetches_into_one_folder_download_a_large_attachment_once(capsys, monkeypatch):
+    link = read_link(publish(capsys, SET | {"large": LARGE})["link"])
+    asked = spy(monkeypatch, "attachment_piece")
+
+    async def fetch_twice():
+        async with AsyncNodeClient() as node:
+            return await asyncio.gather(*(node.fetch(link, Path("theirs")) for _ in range(2)))
+
+    assert [dict(found.failed) for found in asyncio.run(fetch_twice())] == [{}, {}]
+    assert read_tree("theirs") == SET | {"large": LARGE}
+    assert sum(call[1] == sha256(LARGE) for call in asked) == 3
 
 
 @pytest.mark.parametrize("is_damaged", [False, True])

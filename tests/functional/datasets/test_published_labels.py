@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.client import AsyncNodeClient, ClientError, NodeClient, read_link
+from facechain.client import AsyncNodeClient, ClientError, NodeApi, NodeClient, read_link
+from facechain.client.base.node_requests import NotANode
 from facechain.consensus.enums_and_permissions import Role
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.node import http_server
@@ -361,3 +362,12 @@ def test_dates_lists_and_objects_are_compared_by_value_in_parquet(capsys):
     for change, code in (({}, 0), ({"points": [[1, 2.5], [3, 5]]}, 2), ({"look": {"smile": False}}, 2)):
         Path("a.parquet").write_bytes(as_parquet([row | change]))
         assert "not checked" not in said(capsys, "audit", "a.parquet", code=code)
+
+
+def test_labels_go_in_pieces_after_a_proxy_has_refused_the_whole_file(batch, monkeypatch):
+    async def refuse(*_):
+        raise NotANode("PUT", status=413, advice="")
+
+    monkeypatch.setattr("facechain.client.base.node_requests.UPLOAD_BYTES_MIN", 64)
+    monkeypatch.setattr(NodeApi, "put_batch_labels", refuse)
+    assert submit(batch).objects == {"sent": 3, "labels": "held"}

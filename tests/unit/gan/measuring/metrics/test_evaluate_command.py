@@ -12,6 +12,7 @@ from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.provenance_records import make_record, write_stages
 from facechain.gan.measuring.metrics import evaluate, extractors
+from facechain.gan.measuring.metrics import evaluate as evaluation
 from facechain.gan.measuring.metrics.extractors import Features
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.real_faces.datasets import open_dataset, split_by_identity
@@ -77,6 +78,22 @@ def test_what_is_said_about_registration_is_true(capsys, out, is_registered):
     assert ("will be registered" in said) == is_registered
     assert ("--out run`" in said) != is_registered
     assert ("evaluation" in produce(capsys)) == is_registered
+
+
+def test_evaluation_that_ends_meanwhile_is_kept(capsys, monkeypatch):
+    command, evaluate = [*EVALUATE, "--generator", "run", "--out", "run"], evaluation.evaluate
+    output(capsys, *command, "--no-distances")
+
+    def evaluate_later(*arguments, **options):
+        monkeypatch.setattr(evaluation, "evaluate", evaluate)
+        other.update(output(capsys, *command, "--beside", "run"))
+        return evaluate(*arguments, **options)
+
+    other = {}
+    monkeypatch.setattr(evaluation, "evaluate", evaluate_later)
+    merged = output(capsys, *command, "--beside", "run", "--no-distances")
+    assert {item["name"] for item in merged["measures"]} == {item["name"] for item in other["measures"]}
+    assert [stage.stage_type for stage in open_any_generator("run")[1]].count(StageType.EVALUATION) == 3
 
 
 def test_images_are_measured_without_a_record(capsys):

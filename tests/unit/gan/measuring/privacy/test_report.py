@@ -21,7 +21,7 @@ from facechain.cli.production.train import train
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import PrivacyError
-from facechain.gan.base.provenance_records import extend, read_stages, write_stages
+from facechain.gan.base.provenance_records import extend, make_record, read_stages, write_stages
 from facechain.gan.measuring.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.measuring.privacy.neighbours import INCONCLUSIVE, NEARER
 from facechain.gan.measuring.privacy.report import REPORT_SEED, ReportOptions, report_on
@@ -154,6 +154,15 @@ def test_an_honest_generator_does_not(honest: Path, faces: FaceSet, cpu: Device,
         assert sheet.width > 4 * 2 * 96
     assert report.sheet.relative_to(folder).parts[0] == "operator-only"
     assert stat.S_IMODE(report.sheet.stat().st_mode) == 0o600
+
+
+def test_record_that_another_command_adds_meanwhile_is_kept(honest, faces, cpu, tmp_path):
+    folder = copy_of(honest, tmp_path / "run")
+    before = read_stages(folder / "stage.json")
+    both = (*before, make_record(StageType.EVALUATION, "evaluation", {}, source="training"))
+    options = replace(OPTIONS, generated=2)
+    report_on(folder, faces, device=cpu, options=options, on_step=lambda _: write_stages(folder, both))
+    assert read_stages(folder / "stage.json")[:-1] == both
 
 
 def test_the_record_is_appended_once_after_its_inputs(
