@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from facechain.gan.models.generators.portraits import Portraits
-    from facechain.gan.producing.produce import ProducedBatch
+    from facechain.gan.producing.batch_records import ProducedBatch
     from facechain.gan.producing.production import produce
 
 __all__ = ("Portraits", "ProducedBatch", "produce")
@@ -28,7 +28,7 @@ __all__ = ("Portraits", "ProducedBatch", "produce")
 if not TYPE_CHECKING:  # imported on first use, because most commands need neither NumPy nor ONNX Runtime
     _MODULES = {
         "Portraits": "models.generators.portraits",
-        "ProducedBatch": "producing.produce",
+        "ProducedBatch": "producing.batch_records",
         "produce": "producing.production",
     }
 

@@ -6,13 +6,14 @@ from typing import Any, Final
 import click
 from click.core import ParameterSource
 
-from facechain.gan.producing.generator_choice import GeneratorChoice
+from facechain.gan.producing.options import BatchOptions
+from facechain.media.portraits.options import PortraitOptions
 
-from .generator_options import PRINTED, device_option, micro_batch_option
+from .generator_options import device_option, micro_batch_option
 from .options import LongNameOption, add_options, bundle_options
 from .path_types import PATH_OR_TEXT
 
-_CHOICE_OPTIONS: Final = ("generator", "per_person", "restrictions", "variety", "micro_batch", "device")
+_CHOICE_OPTIONS: Final = ("generator", "per_person", "restrictions", "variety", "micro_batch", "seed")
 
 
 def is_given(parameter: str) -> bool:
@@ -20,10 +21,12 @@ def is_given(parameter: str) -> bool:
     return click.get_current_context().get_parameter_source(parameter) is not ParameterSource.DEFAULT
 
 
-def _choice(*, micro_batch: int, **options: Any) -> GeneratorChoice:
-    return GeneratorChoice(
-        micro_batch=micro_batch if is_given("micro_batch") else None, messages=PRINTED, **options
-    )
+def _choice(*, generator: str | None, micro_batch: int, seed: str | None, **portraits: Any) -> BatchOptions:
+    return BatchOptions(
+        generator=generator,
+        micro_batch=micro_batch if is_given("micro_batch") else 0,
+        portraits=PortraitOptions.parse(**portraits),
+    ).with_typed_seed(seed)
 
 
 def generator_option(default: str) -> Callable[..., object]:
@@ -38,7 +41,7 @@ def generator_option(default: str) -> Callable[..., object]:
 
 
 def generator_choice_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
+    """Add the options that choose a generator. The command receives `device`, and the others with its `--seed` as `choice: BatchOptions`."""
     return add_options(
         bundle_options("choice", _choice, *_CHOICE_OPTIONS)(command),
         generator_option("portraits"),

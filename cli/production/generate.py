@@ -1,18 +1,19 @@
 """`facechain generate` writes synthetic faces as PNG files, without filtering or registering them."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import click
 
 from facechain.cli.common.generator_choice import generator_choice_options
-from facechain.cli.common.generator_options import seed_option
+from facechain.cli.common.generator_options import PRINTED, seed_option
 from facechain.cli.common.options import bundle_options, examples, json_option, path_option
 from facechain.cli.common.output import emit_report, facts
-from facechain.cli.common.progress import progress_bar
+from facechain.cli.common.progress import bars
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.display import counted
-from facechain.gan.producing.generator_choice import GeneratorChoice, batch_seed
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
 from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 _NOT_REGISTERED: Final = (
@@ -59,8 +60,8 @@ def generate(
     count: int,
     out: Path,
     first: int,
-    seed: str | None,
-    choice: GeneratorChoice,
+    choice: BatchOptions,
+    device: str,
     workers: int | None,
     copies: CopyOptions,
     as_json: bool,
@@ -71,39 +72,20 @@ def generate(
     with --seed can be repeated in the same folder. The faces are not filtered, so use `produce` for images
     that you will publish.
     """
-    from facechain.gan.models.generators.generation import Renderer
-    from facechain.gan.models.latents import looks_random
     from facechain.gan.producing.generate_folder import generate_folder
 
-    value = batch_seed(seed)
-    loaded, stages = choice.open()
-    micro_batch = choice.micro_batch_for(loaded.width, loaded.height)
-    renderer = Renderer(
-        loaded,
-        seed=value,
-        device=choice.device,
-        micro_batch=micro_batch,
-        workers=workers,
-        portraits=choice.portraits(),
-    )
-    with progress_bar(count, "generate") as advance:
-        written, terms = generate_folder(
-            out,
-            loaded=loaded,
-            model_stages=stages,
-            renderer=renderer,
-            indices=range(first, first + count),
-            copies=copies,
-            is_seed_guessable=seed is not None and not looks_random(seed),
-            on_image=lambda: advance(1),
-        )
-    result = {"out": str(out), "images": count, "seed": value.hex()}
+    options = replace(choice, count=count, first=first)
+    settings = ProducerSettings(device=device, workers=workers, messages=PRINTED)
+    with bars() as report:
+        written = generate_folder(options, settings, out, copies=copies, on_progress=report)
+    renderer, terms = written.renderer, written.terms
+    result = {"out": str(out), "images": count, "seed": renderer.seed.hex()}
     if terms is not None:
         result |= {"terms": terms.terms, "credit": "; ".join(terms.credits) or None}
     details = {
-        "micro_batch": micro_batch,
+        "micro_batch": renderer.micro_batch,
         "device": renderer.facts["device"],
-        "checkpoint_sha256": loaded.digest.hex(),
+        "checkpoint_sha256": renderer.digest.hex(),
         "manifest_sha256": written.manifest_digest.hex(),
         "images_per_second": round(written.images_per_second, 1),
     }

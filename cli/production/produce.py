@@ -1,6 +1,6 @@
 """`facechain produce` generates or reads, filters, clusters, stores and registers a batch of faces."""
 
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -32,7 +32,14 @@ from facechain.media.errors import CropsRefusedError
 from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .next_steps import say_after_batch
-from .produce_options import SECTIONS, ProducerOptions, check_options, produce_options
+from .produce_options import (
+    SECTIONS,
+    check_options,
+    of_one_batch,
+    produce_options,
+    producer_settings,
+    with_marker,
+)
 from .produce_output import print_batch, print_warnings, say_seed_file
 from .produce_progress import moving_bars
 from .producer_node import (
@@ -46,8 +53,11 @@ from .producer_node import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from facechain.gan.producing.producer import BatchProducer
-    from facechain.system.data_dir import DataDir
+    from facechain.cli.common.certificate_options import MarkSigner
+    from facechain.cli.common.ray_options import EngineOptions
+    from facechain.client.submitting.request import SubmitRequest
+    from facechain.gan.producing.options import BatchOptions, ProducerSettings
+    from facechain.gan.producing.producer import Producer
 
 
 @click.command(
@@ -63,7 +73,14 @@ if TYPE_CHECKING:
 @tuned_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
     *,
-    options: ProducerOptions,
+    options: BatchOptions,
+    request: SubmitRequest,
+    replaces: str | None,
+    is_marked: bool,
+    mark_signer: MarkSigner,
+    cluster: EngineOptions,
+    device: str,
+    store_url: str | None,
     out: Path | None,
     schedule: Schedule,
     submit: bool,
@@ -81,45 +98,89 @@ def produce(
     With --every, it keeps registering new people until Ctrl-C or SIGTERM, and prints a line for each batch. It
     waits while the node is down or a disk or quota is full.
     """
+    out = _folder_of_title(options.title) if out is None else out
+    if submit and key is None:
+        key = default_key(target.data_dir, other_way="--no-submit")
+    check_options(options, request, submit=submit, key=key, data_dir=target.data_dir)
+    schedule.check(submit=submit, of_one_batch=of_one_batch(options, replaces))
+    predecessor = read_predecessor(replaces, target)
+    request = replace(
+        request, key_name=key or "", wait=int(wait), title=options.title, disclose=options.disclose
+    )
+    options = replace(options, public=not (request.private or request.encrypt))
+    if is_marked:
+        options = with_marker(options, mark_signer, target.data_dir, key)
+    api = target.api if submit and not schedule.repeats else None
+    settings = producer_settings(
+        target.data_dir, cluster, device=device, store_url=schedule.store_url(store_url), api=api
+    )
+    opening = _open_producer(options, settings, request, out, schedule)
+    if schedule.repeats:
+        _keep_producing(
+            opening,
+            target,
+            request,
+            out,
+            schedule,
+            wait=wait,
+            submit=submit,
+            as_json=as_json,
+            verbose=verbose,
+        )
+    else:
+        with opening as producer:
+            _produce_once(
+                producer,
+                target,
+                request,
+                out,
+                predecessor,
+                wait=wait,
+                submit=submit,
+                as_json=as_json,
+                verbose=verbose,
+            )
+
+
+def _produce_once(
+    producer: Producer,
+    target: SubmissionTarget,
+    request: SubmitRequest,
+    out: Path,
+    predecessor: bytes | None,
+    *,
+    wait: int,
+    submit: bool,
+    as_json: bool,
+    verbose: bool,
+) -> None:
     from facechain.client.submitting.likely_mistakes import few_faces_mistakes
+    from facechain.gan.producing.batch_run import produce_batch
     from facechain.gan.producing.data_set import write_predecessor
     from facechain.gan.producing.folder import cluster_sizes
 
-    batch_options, receipt = options.batch, None
-    out = _folder_of_title(batch_options.title) if out is None else out
-    if submit and key is None:
-        key = default_key(target.data_dir, other_way="--no-submit")
-    check_options(batch_options, submit=submit, key=key, data_dir=target.data_dir)
-    schedule.check(submit=submit, of_one_batch=options.of_one_batch())
-    predecessor = read_predecessor(batch_options.replaces, target)
-    if schedule.repeats:
-        _keep_producing(
-            options, target, key, out, schedule, wait=wait, submit=submit, as_json=as_json, verbose=verbose
-        )
-        return
-    opening = _open_producer(options, target.data_dir, key, out, schedule, api=target.api if submit else None)
-    with opening as producer, ExitStack() as run:
-        with advising_commands():
-            _pass_gate_early(producer, target, batch_options.disclose, out, submit=submit)
-        said, mistakes = print_warnings(producer, out), few_faces_mistakes(producer.verdict)
-        warnings = [*said, *(mistake.warning for mistake in mistakes)]
-        if submit and key and not out.exists():
-            check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-            if predecessor is not None:
-                check_version(producer, target, predecessor, batch_options.disclose)
-            warn_and_ask(mistakes, yes=batch_options.yes)
-            said += (mistake.warning for mistake in mistakes)
-        elif not submit:  # the submission of a folder that is already written asks by itself
-            warn_and_ask(mistakes, yes=True)
+    with advising_commands():
+        _pass_gate_early(producer, target, out, submit=submit)
+    said, mistakes = print_warnings(producer, out), few_faces_mistakes(producer.verdict)
+    warnings, receipt = [*said, *(mistake.warning for mistake in mistakes)], None
+    if submit and not out.exists():
+        check_model(producer, target, ledger_key_info(target.data_dir, request.key_name).public)
+        if predecessor is not None:
+            check_version(producer, target, predecessor)
+        warn_and_ask(mistakes, yes=request.yes)
+        said += (mistake.warning for mistake in mistakes)
+    elif not submit:  # the submission of a folder that is already written asks by itself
+        warn_and_ask(mistakes, yes=True)
+    with ExitStack() as run:
         with moving_bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
-            batch = run.enter_context(producer.batch(out, report))
+            batch = run.enter_context(produce_batch(producer, out, report))
         write_predecessor(out, predecessor)
         say_seed_file(producer, batch)
         sizes = cluster_sizes(out)
-        if submit and key:
+        if submit:
             # The folder records whether the batch is private.
-            request = replace(batch_options.request(key, wait), images=out, private=False)
+            request = replace(request, images=out, private=False)
             receipt = submit_request(request, target, said=said, is_just_produced=True)
         print_batch(producer, batch, receipt, warnings, cluster_sizes=sizes, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:
@@ -129,9 +190,9 @@ def produce(
 
 
 def _keep_producing(
-    options: ProducerOptions,
+    opening: AbstractContextManager[Producer],
     target: SubmissionTarget,
-    key: str | None,
+    request: SubmitRequest,
     out: Path,
     schedule: Schedule,
     *,
@@ -146,29 +207,20 @@ def _keep_producing(
     """
     from facechain.client.submitting.likely_mistakes import few_faces_mistakes
 
-    deliver = (
-        open_delivery(target, replace(options.batch.request(key, wait), yes=True), wait=wait)
-        if submit and key
-        else None
-    )
+    deliver = open_delivery(target, replace(request, yes=True), wait=wait) if submit else None
     try:
-        with (
-            advising_commands(),
-            until_stopped(),
-            _open_producer(options, target.data_dir, key, out, schedule) as producer,
-        ):
-            _pass_gate_early(producer, target, options.batch.disclose, None, submit=submit)
+        with advising_commands(), until_stopped(), opening as producer:
+            _pass_gate_early(producer, target, None, submit=submit)
             print_warnings(producer, out)
-            warn_and_ask(few_faces_mistakes(producer.verdict), yes=options.batch.yes or not submit)
+            warn_and_ask(few_faces_mistakes(producer.verdict), yes=request.yes or not submit)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
     except (DisclosureRefusedError, NotConfirmedError) as error:
         raise UsageError(error.message, advice=advice_of(error)) from error
 
 
 def _pass_gate_early(
-    producer: BatchProducer,
+    producer: Producer,
     target: SubmissionTarget,
-    disclose: frozenset[str],
     out: Path | None,
     *,
     submit: bool,
@@ -180,17 +232,15 @@ def _pass_gate_early(
     from facechain.client.submitting.gate.planned_batches import check_planned
     from facechain.consensus.statement import seed_commitment
 
-    options = producer.description.options
+    options = producer.options
     is_new = submit and not (out and out.exists())
     has_secret_seed = is_new and out is not None and producer.has_seed and not options.public
     check = partial(
         check_planned,
         outbox=target.outbox,
-        seed_commitment=seed_commitment(options.seed)
-        if has_secret_seed and not producer.settings.draws_seeds
-        else None,
-        is_seed_random=bool(options.is_seed_random),
-        disclose=disclose,
+        seed_commitment=seed_commitment(options.seed) if has_secret_seed and options.seed else None,
+        is_seed_random=options.is_seed_random,
+        disclose=options.disclose,
         verdict=producer.verdict if is_new and options.public else None,
         publishes_model=options.publish_model,
     )
@@ -219,26 +269,21 @@ def _folder_of_title(title: str | None) -> Path:
 
 @contextmanager
 def _open_producer(
-    options: ProducerOptions,
-    data_dir: DataDir,
-    key: str | None,
-    out: Path,
-    schedule: Schedule,
-    *,
-    api: str | None = None,
-) -> Iterator[BatchProducer]:
+    options: BatchOptions, settings: ProducerSettings, request: SubmitRequest, out: Path, schedule: Schedule
+) -> Iterator[Producer]:
     """Open the producer, and show progress while its release filter is built."""
-    options = replace(options, store_url=schedule.store_url(options.store_url))
-    with advising_commands():
-        try:
-            setup = options.setup(data_dir, key, api=api, begun_with=schedule.stopped_generator(out))
-        except CropsRefusedError as error:
-            refusal = Refusal(reason=error.message, safer_step="leave out the images of real people")
-            raise DisclosureRefusedError.of([refusal], [Disclosure.CROPS], options.batch.disclose) from error
-    description = setup.describe(out)
-    if options.batch.no_objects:
-        schedule.check_without_upload(description, is_encrypted=options.batch.encrypt)
-    with setup.open(description) as producer:
-        with moving_bars("build the release filter", quiet=description.reference is None) as report:
+    from facechain.gan.producing.producer import open_producer
+
+    with ExitStack() as stack:
+        with advising_commands():
+            try:
+                opening = open_producer(options, settings, out, begun_with=schedule.earlier_generator(out))
+                producer = stack.enter_context(opening)
+            except CropsRefusedError as error:
+                refusal = Refusal(reason=error.message, safer_step="leave out the images of real people")
+                raise DisclosureRefusedError.of([refusal], [Disclosure.CROPS], options.disclose) from error
+        if not request.upload:
+            schedule.check_without_upload(producer, is_encrypted=request.encrypt)
+        with moving_bars("build the release filter", quiet=producer.reference is None) as report:
             filtered = producer.with_filter(lambda done: report("read reference faces", done, None), report)
         yield filtered

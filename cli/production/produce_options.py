@@ -1,8 +1,9 @@
-"""The options of `facechain produce`, and how they become the settings of a producer."""
+"""The options of `facechain produce`, and how they become the options and the settings of a producer."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, fields, replace
+from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -11,7 +12,7 @@ from facechain.cli.common.certificate_options import mark_signer_options, open_m
 from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.declared_model_options import model_options
 from facechain.cli.common.generator_choice import generator_choice_options, is_given
-from facechain.cli.common.generator_options import seed_option
+from facechain.cli.common.generator_options import PRINTED, seed_option
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import (
     LongNameOption,
@@ -43,14 +44,12 @@ from facechain.cli.common.watermark_options import watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
-from facechain.gan.producing.producer_options import (
+from facechain.gan.producing.options import (
     DEFAULT_COUNT,
     FALSE_MATCH_RATE,
     HOLDOUT_SHARE,
     BatchOptions,
-    FilterOptions,
-    SourceOptions,
-    producer_setup,
+    ProducerSettings,
 )
 from facechain.node.settings.known_network import known_network
 
@@ -63,131 +62,86 @@ if TYPE_CHECKING:
 
     from facechain.cli.common.certificate_options import MarkSigner
     from facechain.cli.common.watermark_options import WatermarkChoice
-    from facechain.gan.producing.producer_setup import ProducerSetup
-    from facechain.gan.producing.source import BatchSource
     from facechain.media.marks.marker import Marker
-    from facechain.media.watermark.interface import Watermarks
     from facechain.system.data_dir import DataDir
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SubmittedBatchOptions(BatchOptions):
-    """The options of a batch, with those that only its submission needs."""
-
-    no_objects: bool
-    replaces: str | None = None
-    yes: bool = False
-
-    def request(self, key: str, wait: int) -> SubmitRequest:
-        return SubmitRequest(
-            key_name=key,
-            wait=int(wait),
-            encrypt=self.encrypt,
-            private=self.private,
-            upload=not self.no_objects,
-            title=self.title,
-            disclose=self.disclose,
-            yes=self.yes,
-        )
+def _options(
+    *, choice: BatchOptions, count: int, faces: Path | None, watermark: WatermarkChoice, **given: Any
+) -> BatchOptions:
+    return replace(
+        choice, count=count if is_given("count") else 0, reference=faces, watermarks=watermark.open(), **given
+    )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ProducerOptions:
-    """All options that say how batches are made."""
-
-    batch: SubmittedBatchOptions
-    origin: SourceOptions
-    reference: FilterOptions
-    store_url: str | None
-    cluster: EngineOptions
-    expression: bool
-    is_marked: bool
-    watermark: WatermarkChoice
-    mark_signer: MarkSigner
-
-    def of_one_batch(self) -> dict[str, bool]:
-        """Map each option that applies only to a single batch to whether the user gave it.
-
-        A producer that runs in rounds cannot use these options.
-        """
-        return {
-            "--seed": self.batch.seed is not None,
-            "--first": self.batch.first > 0,
-            "--images": bool(self.origin.images),
-            "--replaces": self.batch.replaces is not None,
-        }
-
-    def setup(
-        self, data_dir: DataDir, key: str | None, *, api: str | None, begun_with: str | None
-    ) -> ProducerSetup:
-        """Open the source of the images, and return the producer's settings.
-
-        `begun_with` is the SHA-256 of the generator of a stopped run. The node at `api` is asked about the seed.
-        """
-        from facechain.client.submitting.checks.public_names import with_public_names
-        from facechain.client.submitting.outbox.seed_uses import uses_before_producing
-        from facechain.client.submitting.outbox.store import Outbox
-        from facechain.client.submitting.upkeep.folder_draft import draft_of_folder
-
-        outbox, watermarks = Outbox.of(data_dir), self.watermark.open()
-        setup = producer_setup(
-            data_dir,
-            self.batch,
-            self.origin,
-            self.reference,
-            store_url=self.store_url,
-            begun_with=begun_with,
-            rename=partial(with_public_names, outbox, known_network(data_dir)),
-        )
-        marker = partial(_marker, self.mark_signer, setup.source, data_dir, key, watermarks)
-        return replace(
-            setup,
-            predicts_expressions=self.expression,
-            open_marker=marker if self.is_marked else None,
-            watermarks=watermarks,
-            is_on_ray=self.cluster.engine == "ray",
-            ray_address=self.cluster.ray_address,
-            workers=self.cluster.workers,
-            submitted_uses=partial(uses_before_producing, data_dir, api),
-            find_submitted=partial(draft_of_folder, outbox),
-        )
+def _request(*, no_objects: bool, **given: Any) -> SubmitRequest:
+    return SubmitRequest(key_name="", upload=not no_objects, **given)
 
 
-def _batch(*, count: int, **options: Any) -> SubmittedBatchOptions:
-    return SubmittedBatchOptions(count=count if is_given("count") else None, **options)
+def of_one_batch(options: BatchOptions, replaces: str | None) -> dict[str, bool]:
+    """Map each option that a producer that keeps running cannot use to whether the user gave it."""
+    return {
+        "--seed": bool(options.seed),
+        "--first": options.first > 0,
+        "--images": bool(options.images),
+        "--replaces": replaces is not None,
+    }
 
 
-def _marker(
-    signer: MarkSigner,
-    source: BatchSource,
-    data_dir: DataDir,
-    key: str | None,
-    watermarks: Watermarks | None,
-) -> AbstractContextManager[Marker]:
-    """Open the object that adds signed Content Credentials (a C2PA manifest) to each generated image.
+def producer_settings(
+    data_dir: DataDir, cluster: EngineOptions, *, device: str, store_url: str | None, api: str | None
+) -> ProducerSettings:
+    """Return the settings of a producer that knows the outbox. The node at `api` is asked about the seed."""
+    from facechain.client.submitting.checks.public_names import with_public_names
+    from facechain.client.submitting.outbox.seed_uses import uses_before_producing
+    from facechain.client.submitting.outbox.store import Outbox
+    from facechain.client.submitting.upkeep.folder_draft import draft_of_folder
 
-    The manifests name the network, the author's key and the generator.
-    """
+    outbox = Outbox.of(data_dir)
+    return ProducerSettings(
+        data_dir=data_dir,
+        device=device,
+        workers=cluster.workers,
+        is_on_ray=cluster.engine == "ray",
+        ray_address=cluster.ray_address,
+        store_url=store_url,
+        submitted_uses=partial(uses_before_producing, data_dir, api),
+        find_submitted=partial(draft_of_folder, outbox),
+        rename=partial(with_public_names, outbox, known_network(data_dir)),
+        messages=PRINTED,
+    )
+
+
+def with_marker(
+    options: BatchOptions, signer: MarkSigner, data_dir: DataDir, key: str | None
+) -> BatchOptions:
+    """Add Content Credentials to a batch. They name the network, the author's key and the generator."""
     from facechain.media.marks.manifest_builder import Origin
 
-    author = None if key is None else ledger_key_info(data_dir, key).public
-    weights = None if source.generator is None else source.generator.digest
-    origin = Origin(network=known_network(data_dir), author=author, generator=weights, model=source.model)
-    return open_marker(signer, origin, data_dir, watermarks)
+    def open_for(weights: bytes | None) -> AbstractContextManager[Marker]:
+        author = None if key is None else ledger_key_info(data_dir, key).public
+        origin = Origin(
+            network=known_network(data_dir), author=author, generator=weights, model=options.model
+        )
+        return open_marker(signer, origin, data_dir, options.watermarks)
+
+    return replace(options, open_marker=open_for)
 
 
-def check_options(batch: SubmittedBatchOptions, *, submit: bool, key: str | None, data_dir: DataDir) -> None:
+def check_options(
+    batch: BatchOptions, request: SubmitRequest, *, submit: bool, key: str | None, data_dir: DataDir
+) -> None:
     """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
     from facechain.gan.base.provenance_records import is_statement_id
 
     if submit and key is not None:
         ledger_key_info(data_dir, key)
-    if batch.no_objects and not submit:
+    if not request.upload and not submit:
         say_warning("the folder does not record --no-objects, so pass it again when you submit the batch")
-    elif batch.no_objects and (batch.publish_labels or batch.encrypt):
-        kept = "the encrypted files" if batch.encrypt else "the labels"
+    elif not request.upload and (batch.publish_labels or request.encrypt):
+        kept = "the encrypted files" if request.encrypt else "the labels"
         say_warning(f"--no-objects also withholds {kept} until you submit the folder without it")
-    if batch.no_objects and submit and batch.publish_model:
+    if not request.upload and submit and batch.publish_model:
         say_warning("--no-objects also withholds the model until you submit the folder without it")
     if (model_statement := batch.model_statement) is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")
@@ -262,6 +216,11 @@ SECTIONS: Final = {
 }
 """The sections of the help page."""
 
+_BATCH_OPTIONS: Final = (
+    *("choice", "images", "folders_are_people", "model", "terms", "model_statement", "count", "first"),
+    *("faces", "filter_kind", "false_match_rate", "holdout_share", "recognizer", "clustering"),
+    *("watermark", "expression", "publish_labels", "publish_model", "title", "disclose"),
+)
 _OPTIONS: Final = (
     click.option(
         "--count",
@@ -422,13 +381,11 @@ _OPTIONS: Final = (
     seed_option,
     verbose_receipt_option,
     json_option,
-    bundle_options("batch", _batch, *(field.name for field in fields(SubmittedBatchOptions))),
-    bundle_options("reference", FilterOptions),
-    bundle_options("origin", SourceOptions),
-    bundle_options("options", ProducerOptions),
+    bundle_options("options", _options, *_BATCH_OPTIONS),
+    bundle_options("request", _request, "no_objects", "private", "encrypt", "yes"),
     target_options,
 )
-"""The decorators that declare the options, and bundle most of them into `ProducerOptions`."""
+"""The decorators that declare the options, and bundle most of them."""
 
 
 def produce_options(command: Callable[..., object]) -> Callable[..., object]:

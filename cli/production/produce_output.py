@@ -12,13 +12,13 @@ from facechain.media.dataset.layout import CLUSTERING_FOLDER, MEDOIDS_FILE
 
 if TYPE_CHECKING:
     from facechain.client.submitting.receipts import SubmissionReceipt
-    from facechain.gan.producing.produce import ProducedBatch
-    from facechain.gan.producing.producer import BatchProducer
+    from facechain.gan.producing.batch_records import ProducedBatch
+    from facechain.gan.producing.producer import Producer
 
 
-def print_warnings(producer: BatchProducer, out: Path) -> list[str]:
+def print_warnings(producer: Producer, out: Path) -> list[str]:
     """Print a summary of the reference faces and any warnings about the batch `out`, and return the warnings."""
-    reference = producer.description.reference
+    reference = producer.reference
     if reference is None or producer.release_filter is None:
         # Only the built-in generators have a card that says how close their faces come to real ones.
         (say_detail if _is_built_in(producer) else say)(
@@ -38,25 +38,25 @@ def print_warnings(producer: BatchProducer, out: Path) -> list[str]:
     return warnings
 
 
-def _is_built_in(producer: BatchProducer) -> bool:
+def _is_built_in(producer: Producer) -> bool:
     generator = producer.source.generator
     return generator is not None and built_in_generator(generator.digest) is not None
 
 
-def _seed_file(producer: BatchProducer, batch: ProducedBatch) -> str | None:
-    if batch.seed is None or producer.description.options.public or not producer.seeds.has(batch.seed):
+def _seed_file(producer: Producer, batch: ProducedBatch) -> str | None:
+    if batch.seed is None or producer.options.public or not producer.seeds.has(batch.seed):
         return None
     return str(producer.seeds.seed_file(batch.seed))
 
 
-def say_seed_file(producer: BatchProducer, batch: ProducedBatch) -> None:
+def say_seed_file(producer: Producer, batch: ProducedBatch) -> None:
     """Say where the seed of a private batch is kept."""
     if seed_file := _seed_file(producer, batch):
         say(f"the seed of this private batch is kept in {seed_file}")
 
 
 def print_batch(
-    producer: BatchProducer,
+    producer: Producer,
     batch: ProducedBatch,
     receipt: SubmissionReceipt | None,
     warnings: list[str],
@@ -66,10 +66,10 @@ def print_batch(
     verbose: bool,
 ) -> None:
     """Print what was produced, with its receipt if it was submitted."""
-    has_watermarks = producer.settings.watermarks is not None
+    has_watermarks = producer.options.watermarks is not None
     if has_watermarks and batch.without_watermark:
         say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
-    if producer.description.options.publish_labels and not batch.published_labels:
+    if producer.options.publish_labels and not batch.published_labels:
         say(
             "--publish-labels had no effect: the batch has no labels other than 'source' and those already on the chain"
         )
@@ -94,7 +94,7 @@ def print_batch(
     result["published_labels"] = batch.published_labels
     if receipt is not None:
         result["receipt"] = receipt.to_json()
-    result["title"] = producer.description.options.title if receipt is None else receipt.title
+    result["title"] = producer.options.title if receipt is None else receipt.title
     result["link"] = None if receipt is None else receipt.link
     result |= {"terms": batch.terms, "seed_file": _seed_file(producer, batch), "warnings": warnings}
     result |= {"blank": batch.blank, "names_file": batch.names_file, "without_face": batch.without_face}
@@ -108,7 +108,7 @@ def _clusters_text(folder: Path, sizes: Sequence[int]) -> str:
 
 
 def _full_lines(
-    producer: BatchProducer,
+    producer: Producer,
     batch: ProducedBatch,
     receipt: SubmissionReceipt | None,
     result: dict[str, object],
@@ -119,7 +119,7 @@ def _full_lines(
     shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
     if batch.next_first is not None:
         shown["next_first"] = f"{batch.next_first} (to add people, pass this as --first with the same seed)"
-    if producer.settings.watermarks is None:
+    if producer.options.watermarks is None:
         del shown["without_watermark"]
     labels = {"batch": "folder", "filter": "release filter"}
     rows = ((labels.get(name, name.replace("_", " ")), text) for name, text in shown.items())
@@ -128,7 +128,7 @@ def _full_lines(
 
 
 def _brief_lines(
-    producer: BatchProducer, batch: ProducedBatch, receipt: SubmissionReceipt | None, clusters: str
+    producer: Producer, batch: ProducedBatch, receipt: SubmissionReceipt | None, clusters: str
 ) -> list[str]:
     rows: list[tuple[str, object]] = [("terms", batch.terms or "not stated")]
     counts = {

@@ -38,8 +38,7 @@ if TYPE_CHECKING:
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.request import SubmitRequest
     from facechain.client.submitting.unattended import UnattendedSubmitter
-    from facechain.gan.producing.description import BatchDescription
-    from facechain.gan.producing.producer import BatchProducer
+    from facechain.gan.producing.producer import Producer
     from facechain.gan.producing.rounds import Round
 
 EVERY_DAYS_MAX: Final = 366
@@ -80,12 +79,11 @@ class Schedule:
                     advice="leave it out, or leave out --every and --batches",
                 )
 
-    def stopped_generator(self, out: Path) -> str | None:
-        """Return the hash of the generator of the stopped run that this command continues, if there is one."""
+    def earlier_generator(self, out: Path) -> str | None:
+        """Return the hash of the generator of the rounds that this command continues, if there are any."""
         from facechain.gan.producing.rounds import RoundsFolder
-        from facechain.gan.producing.unfinished_run import stopped_generator
 
-        return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
+        return RoundsFolder(out).generator() if self.repeats else None
 
     def store_url(self, given: str | None) -> str | None:
         """Return where the images are stored if `--store` is `given`."""
@@ -93,7 +91,7 @@ class Schedule:
 
         return rounds_store_url(given) if self.repeats and given else given
 
-    def check_without_upload(self, description: BatchDescription, *, is_encrypted: bool) -> None:
+    def check_without_upload(self, producer: Producer, *, is_encrypted: bool) -> None:
         """Refuse `--no-objects` if `--keep` would then delete the only copy of batches that others are to get."""
         from facechain.gan.producing.only_copy import loss_of_planned
 
@@ -102,7 +100,7 @@ class Schedule:
                 "with --no-objects, --keep would delete encrypted batches before any viewer can get them",
                 advice="leave out --no-objects or --keep",
             )
-        if self.keep is not None and (loss := loss_of_planned(description)):
+        if self.keep is not None and (loss := loss_of_planned(producer)):
             raise UsageError(
                 f"with --no-objects, --keep would delete the only copy of public batches: {loss} cannot be "
                 "regenerated exactly",
@@ -154,13 +152,13 @@ class RoundDelivery:
         return receipt
 
 
-def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
+def check_model(producer: Producer, target: SubmissionTarget, author: bytes) -> None:
     """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
     from facechain.client.batch.provenance_stages import read_stage_list
     from facechain.client.submitting.checks.withdrawn_models import check_planned_model
     from facechain.gan.base.provenance_records import find_label
 
-    records, statement = producer.source.stages, producer.description.options.model_statement
+    records, statement = producer.source.stages, producer.options.model_statement
     stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
     check = partial(
         check_planned_model,
@@ -172,9 +170,7 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
     target.ask(check)
 
 
-def check_version(
-    producer: BatchProducer, target: SubmissionTarget, predecessor: bytes, disclose: frozenset[str]
-) -> None:
+def check_version(producer: Producer, target: SubmissionTarget, predecessor: bytes) -> None:
     """Refuse to generate a batch that could not replace `predecessor`."""
     from facechain.client.submitting.gate.planned_batches import check_planned_version
 
@@ -182,8 +178,8 @@ def check_version(
         check_planned_version,
         outbox=target.outbox,
         replaces=predecessor,
-        is_public=producer.description.options.public,
-        disclose=disclose,
+        is_public=producer.options.public,
+        disclose=producer.options.disclose,
     )
     with advising_commands():
         target.ask(check)
@@ -204,7 +200,7 @@ def open_delivery(target: SubmissionTarget, request: SubmitRequest, *, wait: int
 
 
 def run_rounds(
-    producer: BatchProducer,
+    producer: Producer,
     out: Path,
     schedule: Schedule,
     deliver: RoundDelivery | None,
@@ -218,12 +214,8 @@ def run_rounds(
     from facechain.gan.producing.only_copy import read_contents
     from facechain.gan.producing.rounds import ProducerNode, RoundsFolder
 
-    settings = replace(
-        producer.settings,
-        on_message=_log,
-        on_warning=partial(_log, is_warning=True),
-        notes_seed_use=False,
-    )
+    messages = replace(producer.settings.messages, note=_log, warning=partial(_log, is_warning=True))
+    settings = replace(producer.settings, messages=messages, notes_seed_use=False)
     node = ProducerNode(
         producer=replace(producer, settings=settings),
         folder=RoundsFolder(out),

@@ -7,7 +7,7 @@ to disk. Instead each line has a checksum, and the run goes on from the first mi
 
 import json
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import IO
 
 import numpy as np
@@ -15,62 +15,64 @@ import numpy as np
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.real_faces.datasets import Pixels
 
-from .engine import Candidates, Engine
+from .chunk import Chunk
 from .image_spool import ImageSpool
+
+type Draw = Callable[[range], Iterator[Chunk]]
+"""Yields a filtered chunk for each of the micro-batches with these numbers."""
 
 
 class CandidateLog:
     """Yields consecutive micro-batches, and collects all their images in `spool`.
 
-    `log` is the open file that lists what the spool's file holds. With None, nothing is saved for a later run.
+    `pixels` and `log` are open files, which hold what an earlier run saved.
     """
 
-    def __init__(self, spool: ImageSpool, log: IO[bytes] | None) -> None:
-        self._spool = spool
+    def __init__(self, pixels: IO[bytes], log: IO[bytes]) -> None:
+        self.spool = ImageSpool(pixels)
         self._log = log
+        log.seek(0)
 
-    def candidates(self, engine: Engine, blocks: range) -> Iterator[Candidates]:
-        """Yield the micro-batches `blocks`: first those that are saved, and then the others from `engine`."""
-        while blocks and (saved := self._read_next(blocks[0])) is not None:
+    def candidates(self, draw: Draw, blocks: range, micro_batch: int) -> Iterator[Chunk]:
+        """Yield the micro-batches `blocks`: first those that are saved, and then the others from `draw`."""
+        while blocks and (saved := self._read_next(blocks[0], micro_batch)) is not None:
             yield saved
             blocks = blocks[1:]
-        for rendered in engine.candidates(blocks) if blocks else ():
-            self._save(rendered)
-            yield rendered
+        for block, chunk in zip(blocks, draw(blocks) if blocks else (), strict=True):
+            self._save(block, chunk)
+            yield chunk
 
-    def _read_next(self, block: int) -> Candidates | None:
-        if self._log is None:
-            return None
+    def _read_next(self, block: int, micro_batch: int) -> Chunk | None:
         start, line = self._log.tell(), self._log.readline()
         try:
             entry = json.loads(line)
-            images = self._spool.read_ahead(tuple(entry["shape"]))
+            images = self.spool.read_ahead(tuple(entry["shape"]))
             is_intact = entry.pop("crc32") == _checksum(entry, images) and entry["block"] == block
         except KeyError, TypeError, ValueError:
             is_intact = False
         if not (is_intact and line.endswith(b"\n")):
             self._log.truncate(self._log.seek(start))
             return None
-        self._spool.adopt(images)
-        accepted = np.ones(len(images), dtype=np.bool_)
-        accepted[entry["rejected"]] = False
-        return Candidates(block=block, images=images, accepted=accepted, computed_by=entry["computed_by"])
+        self.spool.adopt(images)
+        indices = range(block * micro_batch, block * micro_batch + len(images))
+        return Chunk(
+            indices=indices, pixels=images, rejected=entry["rejected"], computed_by=entry["computed_by"]
+        )
 
-    def _save(self, rendered: Candidates) -> None:
-        images, rejected = rendered.images, np.flatnonzero(~rendered.accepted)
-        if len(rejected):  # they may be copies of real faces, and must not stay on the disk
+    def _save(self, block: int, chunk: Chunk) -> None:
+        images = chunk.pixels
+        if chunk.rejected:  # they may be copies of real faces, and must not stay on the disk
             images = images.copy()
-            images[rejected] = 0
-        self._spool.append(images)
-        if self._log is not None:
-            entry = {
-                "block": rendered.block,
-                "shape": images.shape,
-                "rejected": rejected.tolist(),
-                "computed_by": dict(rendered.computed_by),
-            }
-            self._log.write(canonical_json(entry | {"crc32": _checksum(entry, images)}))
-            self._log.flush()
+            images[chunk.rejected] = 0
+        self.spool.append(images)
+        entry = {
+            "block": block,
+            "shape": images.shape,
+            "rejected": list(chunk.rejected),
+            "computed_by": dict(chunk.computed_by),
+        }
+        self._log.write(canonical_json(entry | {"crc32": _checksum(entry, images)}))
+        self._log.flush()
 
 
 def _checksum(entry: object, images: Pixels) -> int:

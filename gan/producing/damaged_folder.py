@@ -1,20 +1,17 @@
-"""Repairs a batch folder whose files were emptied or truncated by a power cut.
+"""Knows what is left of a batch folder that a power cut has damaged, and puts its lost files back.
 
-Some stored folders were never flushed to disk. The batch is generated again from its seed, next to
-the folder. If the result is the same batch, its files replace the damaged ones, so the registration and the
-link stay valid. No other file is changed.
+Some stored folders were never flushed to disk. Only files that are empty or truncated are replaced.
 """
 
 import shutil
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
 
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.base.errors import BatchFolderError
-from facechain.gan.models.generators.generation import ImageObject, describe_object, image_name
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
 from facechain.media.dataset.layout import (
@@ -30,15 +27,8 @@ from facechain.media.dataset.layout import (
     REGISTRATION_FILE,
 )
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.pixels.pixel_hashing import decode_image
-from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.system.files.cut_short import is_cut_short
 from facechain.system.files.synced import sync_files, sync_tree
-from facechain.system.resources import usable_cores
-from facechain.system.workers.worker_calls import map_in_threads
-
-from .folder import EncodedImages, start_building
-from .imagestore import ImageStore
 
 _PNG_START: Final = b"\x89PNG"
 _PNG_END: Final = b"IEND\xaeB`\x82"
@@ -105,12 +95,12 @@ class DamagedFolder:
         whether the batch is public.
         """
         if marks:
-            raise self._refusal(
+            raise self.refusal(
                 "--mark produces different files on every run", "restore the folder from a backup"
             )
         was_public = (self.path / PERCEPTUAL_FILE).exists()
         if was_public != public:
-            raise self._refusal(
+            raise self.refusal(
                 f"it contains a {'public' if was_public else 'private'} batch, unlike the one that this "
                 "command would make"
             )
@@ -121,64 +111,38 @@ class DamagedFolder:
             return self.seed
         if self.seed_commitment is not None and (kept := seeds.private_seed(self.seed_commitment)):
             return kept
-        raise self._refusal("the batch's seed was not found", "pass the original --seed")
+        raise self.refusal("the batch's seed was not found", "pass the original --seed")
 
-    @contextmanager
-    def repairing(self, store: ImageStore | None) -> Iterator[Path]:
-        """Yield a folder in which to rebuild the batch. On exit, its files replace the damaged ones.
-
-        The images are added to `store` only once the batch has proved to be the same. Otherwise the store
-        would keep images that no folder refers to.
-
-        Raises:
-            CannotRepair: the new batch is another one. The damaged folder is then unchanged.
-        """
-        building = start_building(self.path)
-        try:
-            yield building
-            names = [file.relative_to(building) for file in building.rglob("*") if file.is_file()]
-            lost = [name for name in names if self._is_lost(name, building)]
-            if not self._is_same_batch(building, frozenset(lost)):
-                raise self._refusal("this command does not produce the same files")
-            if store is not None:
-                store.put_all(file.read_bytes() for file in (building / IMAGES).iterdir())
-            sync_tree(building)
-            # The descriptions come last, so that `has_short_description` also finds a repair that was stopped.
-            for name in sorted(lost, key=lambda name: -len(name.parts)):
-                shutil.move(building / name, self.path / name)
-            sync_files(self.path / name for name in lost)
-        finally:
-            shutil.rmtree(building, ignore_errors=True)
-        if is_damaged(self.path):
-            raise self._refusal("some of its files have been modified, or are not produced by this command")
-
-    def in_own_encoding(self, building: Path, encoded: EncodedImages) -> EncodedImages:
-        """Rewrite the images in `building` in the standard encoding, if what is left of this batch differs from them.
-
-        That also drops the label of real faces. Return their hashes. `repairing` then decides whether it is the
-        same batch.
-        """
-        names = [Path(IMAGES, image_name(index)) for index in encoded.indices]
-        if self.manifest_hash is not None:
-            is_own = self.manifest_hash == sha256(encoded.manifest())
+    def lost_files(self, building: Path) -> list[Path] | None:
+        """Return the names of the files to take from the new batch in `building`, or None if that is another batch."""
+        names = [file.relative_to(building) for file in building.rglob("*") if file.is_file()]
+        lost = [name for name in names if self._is_lost(name, building)]
+        if self.manifest_hash is None:
+            if (self.path / REGISTRATION_FILE).exists() and Path(MANIFEST_FILE) in lost:
+                return None  # nothing shows that these are the registered files
+            compared = {name for name in names if name.parent.name == IMAGES}
+        elif self.manifest_hash == sha256((building / MANIFEST_FILE).read_bytes()):
+            compared = set()
         else:
-            is_own = self._agrees_with(Path(MANIFEST_FILE), encoded.manifest()) and all(
-                self._agrees_with(name, (building / name).read_bytes()) for name in names
-            )
-        if is_own:
-            return encoded
+            return None
+        # The table has the clusters and the labels, and every release has synced it.
+        for name in {Path(MANIFEST_FILE), Path(RECORDS_FILE), Path(METADATA_FILE), *compared}.difference(
+            lost
+        ):
+            old = self.path / name
+            if old.exists() and old.read_bytes() != (building / name).read_bytes():
+                return None
+        return lost
 
-        def rewrite(name: Path) -> ImageObject:
-            data = encode_png(decode_image((building / name).read_bytes()).to_array(), PngEncoding.STANDARD)
-            (building / name).write_bytes(data)
-            return describe_object(data)
-
-        return replace(encoded, objects=tuple(map_in_threads(rewrite, names, threads=usable_cores())))
-
-    def _agrees_with(self, name: Path, whole: bytes) -> bool:
-        """Return whether the folder's file `name` is `whole`, is its beginning, or is missing."""
-        found = (self.path / name).read_bytes() if (self.path / name).is_file() else b""
-        return found == whole or is_cut_short(found, whole)
+    def restore(self, lost: Sequence[Path], building: Path) -> None:
+        """Move the `lost` files here. Raise `CannotRepair` if the folder is still damaged then."""
+        sync_tree(building)
+        # The descriptions come last, so that `has_short_description` also finds a repair that was stopped.
+        for name in sorted(lost, key=lambda name: -len(name.parts)):
+            shutil.move(building / name, self.path / name)
+        sync_files(self.path / name for name in lost)
+        if is_damaged(self.path):
+            raise self.refusal("some of its files have been modified, or are not produced by this command")
 
     def _is_lost(self, name: Path, building: Path) -> bool:
         old = self.path / name
@@ -196,20 +160,7 @@ class DamagedFolder:
             )
         return False
 
-    def _is_same_batch(self, building: Path, lost: frozenset[Path]) -> bool:
-        if self.manifest_hash is None:
-            if (self.path / REGISTRATION_FILE).exists() and Path(MANIFEST_FILE) in lost:
-                return False  # nothing shows that these are the registered files
-        elif self.manifest_hash != sha256((building / MANIFEST_FILE).read_bytes()):
-            return False
-        # The table has the clusters and the labels, and every release has synced it.
-        for name in {Path(MANIFEST_FILE), Path(RECORDS_FILE), Path(METADATA_FILE)} - lost:
-            old = self.path / name
-            if old.exists() and old.read_bytes() != (building / name).read_bytes():
-                return False
-        return True
-
-    def _refusal(
+    def refusal(
         self, reason: str, remedy: str = "use the options that the batch was made with"
     ) -> CannotRepair:
         return CannotRepair(

@@ -11,13 +11,12 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.base.provenance_records import (
-    StageRecord,
     make_details,
     recorded_terms,
     terms_of,
     training_record,
 )
-from facechain.gan.models.generators.generation import AnyGenerator, image_name
+from facechain.gan.models.generators.generation import image_name
 from facechain.gan.producing.existing_images.folder_labels import SOURCE
 from facechain.gan.producing.existing_images.image_folder import ImageFolder
 from facechain.media.dataset.attachments import RecordedFile
@@ -38,9 +37,11 @@ from facechain.media.dataset.title import TITLE_DETAIL
 from facechain.system.errors import FileRejected
 from facechain.system.files.atomic_write import write_file
 
-from .folder import BatchFacts, EncodedImages
+from .chunk import Chunk
+from .folder import BatchFacts
 from .model_file import add_model_file
-from .provenance import ProduceOptions
+from .options import BatchOptions
+from .source import BatchSource
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +54,13 @@ class Column:
 
 def write_data_set(
     folder: Path,
-    encoded: EncodedImages,
+    images: Chunk,
     *,
+    images_hash: bytes,
     labels: Sequence[int],
     facts: BatchFacts,
-    options: ProduceOptions,
-    model_stages: Sequence[StageRecord],
-    source: AnyGenerator | ImageFolder,
+    options: BatchOptions,
+    source: BatchSource,
     predicted: Mapping[str, Sequence[object]],
     label_secret: Callable[[], bytes],
 ) -> tuple[BatchFacts, tuple[str, ...]]:
@@ -67,54 +68,59 @@ def write_data_set(
 
     Return two values: `facts` with the digest of the labels added, and the published columns.
 
-    `labels` gives each image's cluster. `model_stages` describe the model. `predicted` holds the columns that
+    `labels` gives each image's cluster. `predicted` holds the columns that
     a classifier predicted.
     """
-    images_hash, is_declared = sha256(encoded.manifest()), isinstance(source, ImageFolder)
-    columns = {}
-    if isinstance(source, ImageFolder):
-        table = source.labels.table(source.names, is_private=not options.public, taken=frozenset(predicted))
-        columns = _declared_columns(table, source.labels.numbers, encoded.indices, images_hash)
+    declared, generator, columns = source.folder, source.generator, {}
+    if declared is not None:
+        table = declared.labels.table(
+            declared.names, is_private=not options.public, taken=frozenset(predicted)
+        )
+        columns = _declared_columns(table, declared.labels.numbers, images.indices, images_hash)
     for name, values in predicted.items():
         columns[name] = Column("predicted by a classifier, so it may be wrong.", values)
 
     def rows() -> Iterator[dict[str, object]]:
-        for place, index in enumerate(encoded.indices):
+        for place, index in enumerate(images.indices):
             row: dict[str, object] = {FILE_NAME: f"{IMAGES}/{image_name(index)}", CLUSTER: labels[place]}
-            if options.portraits is not None and not isinstance(source, ImageFolder):
-                row |= portrait_columns(options.seed, index, options.portraits, source.digest.hex())
+            if options.portraits is not None and generator is not None:
+                row |= portrait_columns(options.seed, index, options.portraits, generator.digest.hex())
             yield row | {name: column.values[place] for name, column in columns.items()}
 
     write_metadata(folder, rows())
-    model = (
-        add_model_file(folder, source)
-        if options.publish_model and not isinstance(source, ImageFolder)
-        else None
-    )
+    model = add_model_file(folder, generator) if options.publish_model and generator is not None else None
     facts = facts if model is None else _with_details(facts, model.details())
-    training = training_record(model_stages)
+    training = training_record(source.stages)
     card = DataCard(
-        title=f"{len(encoded.indices):,} synthetic faces of {encoded.width}x{encoded.height} pixels",
+        title=f"{len(images.indices):,} synthetic faces of {images.width}x{images.height} pixels",
         images_hash=images_hash,
         model=training,
         terms=recorded_terms(facts.stages) or terms_of(training),
-        is_declared=is_declared,
-        variety=None if options.portraits is None or is_declared else options.portraits.variety,
+        is_declared=declared is not None,
+        variety=None if options.portraits is None else options.portraits.variety,
         columns=_meanings(columns, options),
         model_file=None if model is None else model.name,
-        reports=tuple(stage for stage in model_stages if stage.stage_type is StageType.PRIVACY),
+        reports=tuple(stage for stage in source.stages if stage.stage_type is StageType.PRIVACY),
     )
     write_card(folder, card)
     if not (columns and options.public):
         return facts, ()
     return _commit_to_labels(
-        folder, encoded, columns, rows(), facts=facts, secret=label_secret(), publish=options.publish_labels
+        folder,
+        images.indices,
+        images_hash,
+        columns,
+        rows(),
+        facts=facts,
+        secret=label_secret(),
+        publish=options.publish_labels,
     )
 
 
 def _commit_to_labels(
     folder: Path,
-    encoded: EncodedImages,
+    indices: Sequence[int],
+    images_hash: bytes,
     columns: Mapping[str, Column],
     rows: Iterator[dict[str, object]],
     *,
@@ -124,12 +130,10 @@ def _commit_to_labels(
 ) -> tuple[BatchFacts, tuple[str, ...]]:
     # The same author, images and labels give the same salt, so a batch that is produced twice is registered once.
     table_hash = sha256((folder / METADATA_FILE).read_bytes())
-    salt = tagged_hash("facechain/label-salt/v1", secret, sha256(encoded.manifest()), table_hash)
+    salt = tagged_hash("facechain/label-salt/v1", secret, images_hash, table_hash)
     published, details = tuple[str, ...](), dict[str, str]()
     if publish:
-        published, data = _published(
-            columns, encoded.indices, tagged_hash("facechain/published-salt/v1", salt)
-        )
+        published, data = _published(columns, indices, tagged_hash("facechain/published-salt/v1", salt))
         if published:
             (folder / PUBLISHED_LABELS_FILE).write_bytes(data)
             details = RecordedFile.of(data).details()
@@ -140,7 +144,7 @@ def _commit_to_labels(
     return _with_details(facts, details | hashes.details()), published
 
 
-def _meanings(columns: Mapping[str, Column], options: ProduceOptions) -> dict[str, str]:
+def _meanings(columns: Mapping[str, Column], options: BatchOptions) -> dict[str, str]:
     return {
         CLUSTER: "its cluster, which the files in `clustering/` describe.",
         **({} if options.portraits is None else PORTRAIT_COLUMNS),

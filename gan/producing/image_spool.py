@@ -2,8 +2,7 @@
 
 import math
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from copy import copy
 from pathlib import Path
 from threading import Lock
@@ -14,9 +13,7 @@ import numpy as np
 from facechain.gan.real_faces.datasets import Pixels
 
 IN_MEMORY_BYTES: Final = 32 * 2**20
-"""A batch with fewer bytes of pixels needs no file."""
-CHUNK_BYTES: Final = 64 * 2**20
-"""About how many bytes of pixels each step works on at a time."""
+"""A scratch file with fewer bytes stays in memory."""
 
 
 class ImageSpool:
@@ -34,24 +31,17 @@ class ImageSpool:
     def __len__(self) -> int:
         return len(self._places)
 
-    @property
-    def shape(self) -> tuple[int, ...]:
-        """(N, H, W, 3)."""
-        return (len(self), *self._image_shape)
-
     def append(self, images: Pixels) -> None:
         """Add the images (N, H, W, 3). Do not call this on a selection, which shares the file."""
         with self._lock:
             self._file.seek(len(self) * math.prod(images.shape[1:]))
-            self._file.write(images.tobytes())
+            self._file.write(np.ascontiguousarray(images).data)
             self._file.flush()
         self.adopt(images)
 
     def read_ahead(self, shape: tuple[int, ...]) -> Pixels:
         """Return the images of this shape that the file has after those of the sequence, or raise ValueError."""
-        with self._lock:
-            self._file.seek(len(self) * math.prod(shape[1:]))
-            return np.frombuffer(self._file.read(math.prod(shape)), dtype=np.uint8).reshape(shape)
+        return self._read(len(self), shape)
 
     def adopt(self, images: Pixels) -> None:
         """Add the images that `read_ahead` returned, without writing them again."""
@@ -65,24 +55,24 @@ class ImageSpool:
         return selection
 
     def __getitem__(self, wanted: int | slice) -> Pixels:
-        places = self._places[wanted] if isinstance(wanted, slice) else [self._places[wanted]]
-        images = np.empty((len(places), *self._image_shape), dtype=np.uint8)
-        for image, place in zip(images, places, strict=True):
-            with self._lock:
-                self._file.seek(place * image.size)
-                data = self._file.read(image.size)
-            image[:] = np.frombuffer(data, dtype=np.uint8).reshape(image.shape)
-        return images if isinstance(wanted, slice) else images[0]
+        if not isinstance(wanted, slice):
+            image: Pixels = self._read(self._places[wanted], (1, *self._image_shape))[0]
+            return image
+        places = np.array(self._places[wanted], np.int64)
+        runs = np.split(places, np.flatnonzero(np.diff(places) != 1) + 1)
+        parts = [self._read(int(run[0]), (len(run), *self._image_shape)) for run in runs if len(run)]
+        return (
+            parts[0]
+            if len(parts) == 1
+            else np.concatenate(parts or [np.empty((0, *self._image_shape), np.uint8)])
+        )
+
+    def _read(self, place: int, shape: tuple[int, ...]) -> Pixels:
+        with self._lock:
+            self._file.seek(place * math.prod(shape[1:]))
+            return np.frombuffer(self._file.read(math.prod(shape)), dtype=np.uint8).reshape(shape)
 
 
-@contextmanager
-def open_spool(folder: Path | None = None) -> Iterator[ImageSpool]:
-    """Provide an empty spool, whose file in `folder` has no name and vanishes with the process."""
-    with tempfile.SpooledTemporaryFile(IN_MEMORY_BYTES, dir=None if folder is None else str(folder)) as file:
-        yield ImageSpool(file)
-
-
-def chunks(images: ImageSpool | Pixels) -> Iterator[slice]:
-    """Yield consecutive slices of the images, each of about `CHUNK_BYTES`."""
-    step = max(1, CHUNK_BYTES // math.prod(images.shape[1:]))
-    return (slice(start, start + step) for start in range(0, len(images), step))
+def scratch_file(folder: Path) -> IO[bytes]:
+    """Open an empty file in `folder`, which has no name and vanishes with the process."""
+    return tempfile.SpooledTemporaryFile(IN_MEMORY_BYTES, dir=str(folder))

@@ -167,13 +167,16 @@ class ImageStore:
                 file.chmod(self._usual_mode)
 
     def put_all(self, files: Iterable[bytes]) -> None:
-        """Store each of `files` as `put` does, and sync them as a group. A bucket gets several at a time."""
+        """Store each of `files` as `put` does, and sync them as a group."""
+        self.sync(self.put_unsynced(files))
+
+    def put_unsynced(self, files: Iterable[bytes]) -> list[bytes]:
+        """Store each of `files` as `put` does, and return their hashes. A bucket gets several at a time."""
         waiting = iter(files)
         # The first request to a bucket sets up the session.
         names = [self.put(data) for data in islice(waiting, 1 if self._has_buckets else None)]
         with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="upload") as pool:
-            names += pool.map(self.put, waiting)
-        self._sync(names)
+            return names + list(pool.map(self.put, waiting))
 
     def remove(self, names: Iterable[bytes]) -> None:
         """Delete the image files with these hashes. One that is not stored is passed over.
@@ -194,7 +197,7 @@ class ImageStore:
         listed = list(names)
         waiting = iter(listed)
         try:
-            for name in islice(waiting, 1 if self._has_buckets else None):  # as in `put_all`
+            for name in islice(waiting, 1 if self._has_buckets else None):  # as in `put_unsynced`
                 remove_one(name)
             with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="delete") as pool:
                 list(pool.map(remove_one, waiting))
@@ -204,9 +207,9 @@ class ImageStore:
             raise ImageStoreError(
                 f"cannot delete images from the image store {self._describe(error)}"
             ) from error
-        self._sync(listed)
+        self.sync(listed)
 
-    def _sync(self, names: Sequence[bytes]) -> None:
+    def sync(self, names: Sequence[bytes]) -> None:
         """Flush the files with these hashes to disk, if the store is local.
 
         For a file that was deleted, this makes the deletion durable.

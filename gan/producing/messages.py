@@ -13,10 +13,18 @@ LOG: Final = logging.getLogger("facechain.gan")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Messages:
-    """The receivers of the notes that every user should see, and of the details that only some ask for."""
+    """The receivers of the notes that every user should see, and of the details that only some ask for.
+
+    No message contains a seed.
+    """
 
     note: Callable[[str], object] = LOG.warning
     detail: Callable[[str], object] = LOG.info
+    warning: Callable[[str], object] | None = None
+    """Receives the warnings, which otherwise go to `note`."""
+
+    def warn(self, text: str) -> None:
+        (self.warning or self.note)(f"warning: {text}")
 
     def census(self, source: str, census: IngestStatistics) -> None:
         """Report how many images of a data set were used, and how many were skipped and why."""

@@ -23,7 +23,7 @@ from facechain.system.errors import ExplainedError, FileRejected
 if TYPE_CHECKING:
     from facechain.media.dataset.seed_store import SeedStore
 
-    from .description import BatchDescription
+    from .producer import Producer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,17 +36,17 @@ class BatchContents:
     """Whether the author's data directory has the seed."""
 
 
-def loss_of_planned(description: BatchDescription) -> str | None:
+def loss_of_planned(producer: Producer) -> str | None:
     """Name what cannot be regenerated of such batches. Return None if nothing is lost, or if they are private."""
-    options = description.options
+    options = producer.options
     if not options.public:
         return None
     loss = _loss(
-        is_portraits=is_provable(description.generator_sha256),
+        is_portraits=is_provable(producer.source.generator_digest),
         names_other_model=options.model_statement is not None,
-        is_marked="--mark" in description.additions,
+        is_marked=producer.mark is not None,
     )
-    if loss is None and options.publish_labels and "--expression" in description.additions:
+    if loss is None and options.publish_labels and options.expression:
         return "the labels published with --publish-labels"
     return loss
 

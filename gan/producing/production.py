@@ -7,17 +7,18 @@ from pathlib import Path
 
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.base.errors import ConfigError
-from facechain.gan.producing.clusters.clustering import ClusteringOptions
-from facechain.gan.producing.clusters.image_features import ClusterBy
 from facechain.media.disclosure import read_disclosures
 from facechain.media.marks.generator_model import Model
-from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir, default_data_dir
+from facechain.media.portraits.options import PortraitOptions
+from facechain.system.data_dir import DataDir
 
-from .generator_choice import GeneratorChoice
+from .batch_records import ProducedBatch
+from .batch_run import produce_batch
+from .clusters.clustering import ClusteringOptions
+from .clusters.image_features import ClusterBy
 from .messages import LOG
-from .produce import ProducedBatch
-from .producer_options import BatchOptions, FilterOptions, SourceOptions, producer_setup
-from .unfinished_run import stopped_generator
+from .options import BatchOptions, ProducerSettings
+from .producer import open_producer
 
 
 def produce(
@@ -100,48 +101,37 @@ def produce(
         disclosed = read_disclosures(disclose)
     except ValueError as error:
         raise ConfigError(str(error)) from error
-    folder = _path(out)
-    choice = GeneratorChoice(
+    restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
+    options = BatchOptions(
         generator=None if generator is None else os.fspath(generator),
-        per_person=per_person,
-        restrictions=(restrictions,) if isinstance(restrictions, str) else tuple(restrictions),
-        variety=variety,
-        device=device,
-    )
-    setup = producer_setup(
-        DataDir(root=_path(data_dir or os.environ.get(DATA_DIR_VARIABLE) or default_data_dir())),
-        BatchOptions(
-            count=None if count is None else int(count),
-            first=int(first),
-            seed=seed.hex() if isinstance(seed, bytes) else None if seed is None else str(seed),
-            clustering=ClusteringOptions(
-                clusters=None if clusters is None else int(clusters),
-                by=None if cluster_by is None else ClusterBy(cluster_by),
-            ),
-            private=private,
-            publish_labels=publish_labels,
-            publish_model=publish_model,
-            title=title,
-            disclose=disclosed,
+        images=None if images is None else _path(images),
+        model=Model(name=model) if isinstance(model, str) else model,
+        terms=terms,
+        count=int(count or 0),
+        first=int(first),
+        portraits=PortraitOptions.parse(restrictions, per_person=per_person, variety=variety),
+        reference=None if reference is None else _path(reference),
+        clustering=ClusteringOptions(
+            clusters=None if clusters is None else int(clusters),
+            by=None if cluster_by is None else ClusterBy(cluster_by),
         ),
-        SourceOptions(
-            choice=choice,
-            images=None if images is None else _path(images),
-            folders_are_people=None,
-            model=Model(name=model) if isinstance(model, str) else model,
-            terms=terms,
-        ),
-        FilterOptions(faces=None if reference is None else _path(reference)),
-        begun_with=stopped_generator(folder),
-    )
-    setup = replace(setup, predicts_expressions=expression)
-    with setup.open(setup.describe(folder)) as opened:
+        expression=expression,
+        public=not private,
+        publish_labels=publish_labels,
+        publish_model=publish_model,
+        title=title,
+        disclose=disclosed,
+    ).with_typed_seed(seed.hex() if isinstance(seed, bytes) else None if seed is None else str(seed))
+    folder, settings = _path(out), ProducerSettings(device=device)
+    if data_dir:
+        settings = replace(settings, data_dir=DataDir(root=_path(data_dir)))
+    with open_producer(options, settings, folder) as opened:
         producer = opened.with_filter(
             lambda done: on_progress("read reference faces", done, None), on_progress
         )
         for warning in producer.warnings(folder):
             LOG.warning(warning)
-        with producer.batch(folder, on_progress) as batch:
+        with produce_batch(producer, folder, on_progress) as batch:
             return batch
 
 

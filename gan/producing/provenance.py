@@ -1,9 +1,7 @@
 """Build the provenance of a batch of images: a record of each step, such as generating or filtering them."""
 
-import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Self
+from dataclasses import replace
 
 from facechain.consensus.audit.model_terms import (
     CELEBA_TERMS,
@@ -12,7 +10,7 @@ from facechain.consensus.audit.model_terms import (
     TERMS,
 )
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
+from facechain.consensus.payloads import MAX_VALUE_BYTES
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.provenance_records import (
@@ -26,143 +24,48 @@ from facechain.gan.base.provenance_records import (
 )
 from facechain.gan.models.generators.copy_details import details_of_copies
 from facechain.gan.models.generators.generation import (
-    DEFAULT_MICRO_BATCH,
     AnyGenerator,
     Renderer,
-    WrittenImages,
-    portrait_options_for,
 )
-from facechain.gan.models.generators.portrait_options import PortraitOptions
-from facechain.gan.producing.clusters.clustering import Clustering, ClusteringOptions
+from facechain.gan.producing.clusters.clustering import Clustering
 from facechain.gan.producing.clusters.stage_record import clustering_record
 from facechain.gan.producing.existing_images.image_folder import ImageFolder
 from facechain.gan.producing.filtering.release_filter import ReleaseFilter
-from facechain.gan.real_faces.generated_duplicates import DEFAULT_RMS_LEVELS
-from facechain.media.built_in_generators import (
-    built_in_generator,
-)
-from facechain.media.dataset.published_model import NOT_FOR_PRIVATE
-from facechain.media.dataset.title import checked_title
 from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.marks.generator_model import VERSION_DETAIL, Model
-from facechain.media.pixels.copies import UNCHANGED, CopyOptions
+from facechain.media.pixels.copies import CopyOptions
+from facechain.media.portraits.options import PortraitOptions
 
-from .folder import EncodedImages
+from .options import BatchOptions
 from .selection import Selection
-
-if TYPE_CHECKING:
-    from facechain.gan.base.device import Device
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ProduceOptions:
-    """The settings for generating a batch of images, such as their number, the seed and how to cluster them."""
-
-    count: int
-    seed: bytes = field(repr=False)
-    """For the images of a folder, it only seeds the clustering and the watermarks."""
-    micro_batch: int = DEFAULT_MICRO_BATCH
-    clustering: ClusteringOptions = field(default_factory=ClusteringOptions)
-    duplicate_rms: float = DEFAULT_RMS_LEVELS
-    public: bool = True
-    model_statement: str | None = None
-    """Hex id of the signed statement that records the generator's training, if it is already on the chain.
-
-    The new batch of images then refers to it, and the generator's provenance is not submitted again.
-    """
-    portraits: PortraitOptions | None = None
-    """The people and attributes to draw. Only a portrait generator takes these options."""
-    first: int = 0
-    """The generator index of the first candidate."""
-    is_seed_random: bool | None = None
-    """False for a seed that a person made up, and None if that is unknown."""
-    publish_labels: bool = False
-    """Whether the author's node is to hand out the labels that do not follow from the chain, except `source`."""
-    title: str | None = None
-    """The batch's public name. It does not affect the images, so a stopped run may continue with another."""
-    publish_model: bool = False
-    """Whether the author's node should serve the generator's file. Ignored for a built-in generator."""
-
-    def __post_init__(self) -> None:
-        if self.title is not None:
-            try:
-                checked_title(self.title)
-            except ValueError as error:
-                raise ConfigError(str(error)) from error
-        if self.publish_labels and not self.public:
-            raise ConfigError(
-                "a private batch cannot publish its labels, because they may contain names",
-                advice="omit --publish-labels, or make the batch public",
-            )
-        if self.publish_model and not self.public:
-            raise ConfigError(NOT_FOR_PRIVATE, advice="omit --publish-model, or make the batch public")
-        if self.count > MAX_BATCH_RECORDS:
-            raise ConfigError(
-                f"a batch can contain at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
-                advice="lower --count and make several batches",
-            )
-
-    @property
-    def per_person(self) -> int:
-        return 1 if self.portraits is None else self.portraits.per_person
-
-    def next_person(self, index: int) -> int:
-        """Return the first generator index from `index` on with which a person begins."""
-        return -(-index // self.per_person) * self.per_person
-
-    def for_source(self, loaded: AnyGenerator | ImageFolder) -> Self:
-        """Return these options with the defaults of the images' source, and with `first` at the start of a person.
-
-        Raises:
-            ConfigError: the source cannot follow an option.
-        """
-        if self.first and isinstance(loaded, ImageFolder):
-            raise ConfigError(
-                "--first applies only to generated images, so it cannot be used with --images",
-                advice="omit --first",
-            )
-        if self.publish_model:
-            if isinstance(loaded, ImageFolder):
-                raise ConfigError(
-                    "--publish-model requires a generator, so it cannot be used with --images",
-                    advice="omit --publish-model",
-                )
-            if built_in_generator(loaded.digest):
-                return replace(self, publish_model=False).for_source(loaded)
-        portraits = portrait_options_for(loaded, self.portraits)
-        clustering = self.clustering if portraits is None else self.clustering.for_portraits()
-        return replace(self, portraits=portraits, clustering=clustering, first=self.next_person(self.first))
 
 
 def describe_batch(
-    *,
-    encoded: EncodedImages,
-    selection: Selection,
-    clustering: Clustering,
+    options: BatchOptions,
     loaded: AnyGenerator | ImageFolder,
     model_stages: tuple[StageRecord, ...],
-    options: ProduceOptions,
-    device: Device | str,
+    *,
+    images_hash: bytes,
+    selection: Selection,
+    clustering: Clustering,
     release_filter: ReleaseFilter | None,
-    has_watermarks: bool = False,
-    without_face: int = 0,
+    without_face: int,
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records that say how a batch was made, in the order in which they must be submitted.
 
     The records of the generator come first, unless they are already on the chain. Those of generating,
-    filtering and clustering the images follow. `device` is recorded only if the engine did not say what computed.
+    filtering and clustering the images follow.
     """
     known = () if options.model_statement else model_stages
     facts: dict[str, object]
     if isinstance(loaded, ImageFolder):
         facts = dict([DECLARED_ORIGIN])
-        if has_watermarks:
+        if options.watermarks is not None:
             facts["seed_commitment"] = seed_commitment(options.seed).hex()
     else:
-        computed_by = selection.computed_by or {
-            "device": device if isinstance(device, str) else device.torch_device.type
-        }
-        facts = _rendering_facts(loaded, options.seed, options.micro_batch, options.portraits, computed_by)
+        facts = _rendering_facts(
+            loaded, options.seed, options.micro_batch, options.portraits, selection.computed_by
+        )
     if selection.blank:
         facts["blank_removed"] = len(selection.blank)
     if options.first:
@@ -177,8 +80,8 @@ def describe_batch(
         "duplicate_rms_levels": options.duplicate_rms,
     }
     model = options.model_statement or find_label(known, StageType.TRAINING)
-    name, manifest = f"{selection.candidates} candidates", hashlib.sha256(encoded.manifest()).digest()
-    added = [make_record(StageType.GENERATION, name, facts, source=model, artifact=manifest)]
+    name = f"{selection.candidates} candidates"
+    added = [make_record(StageType.GENERATION, name, facts, source=model, artifact=images_hash)]
     if release_filter is not None:
         facts = {
             name: fact for name, fact in release_filter.facts().items() if name not in FILTER_MEASUREMENTS
@@ -187,7 +90,8 @@ def describe_batch(
         if without_face:
             facts["kept_without_face"] = without_face
         added.append(make_record(StageType.FILTER, release_filter.name, facts, source=added[-1].label))
-    added.append(clustering_record(clustering, options.clustering, added[-1].label))
+    asked = options.clustering.for_count(len(selection.indices) + selection.withheld)
+    added.append(clustering_record(clustering, asked, added[-1].label))
     return extend(known, *added)
 
 
@@ -201,18 +105,19 @@ def _binding_terms(loaded: AnyGenerator | ImageFolder, model_stages: tuple[Stage
 
 def generation_only(
     model_stages: tuple[StageRecord, ...],
-    *,
-    written: WrittenImages,
     loaded: AnyGenerator,
     renderer: Renderer,
-    copies: CopyOptions = UNCHANGED,
+    indices: range,
+    *,
+    images_hash: bytes,
+    copies: CopyOptions,
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records of images that were only generated, and neither filtered nor clustered."""
     facts = _rendering_facts(loaded, renderer.seed, renderer.micro_batch, renderer.portraits, renderer.facts)
-    facts |= {"count": written.count, "first_index": written.first}
+    facts |= {"count": len(indices), "first_index": indices.start}
     facts = details_of_copies(facts, copies, width=loaded.width, height=loaded.height)
-    name, model = f"{written.count} images", find_label(model_stages, StageType.TRAINING)
-    record = make_record(StageType.GENERATION, name, facts, source=model, artifact=written.manifest_digest)
+    name, model = f"{len(indices)} images", find_label(model_stages, StageType.TRAINING)
+    record = make_record(StageType.GENERATION, name, facts, source=model, artifact=images_hash)
     return extend(model_stages, record)
 
 

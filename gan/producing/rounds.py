@@ -38,9 +38,10 @@ from facechain.system.files.atomic_write import Durability, sync_folder, write_f
 from facechain.system.files.locks import file_lock
 from facechain.system.files.synced import make_folders
 
+from .batch_run import produce_batch
 from .folder import cluster_sizes, read_records
 from .imagestore import ImageStore
-from .producer import BatchProducer
+from .producer import Producer
 from .unfinished_run import discard_unfinished, stopped_generator, unfinished_folder
 
 FORMAT: Final = "facechain-rounds-1"
@@ -200,8 +201,8 @@ class Round[ReceiptT]:
 class ProducerNode[ReceiptT]:
     """Runs the rounds of one folder."""
 
-    producer: BatchProducer
-    """It must draw its seeds."""
+    producer: Producer
+    """Its options must name no seed."""
     folder: RoundsFolder
     deliver: Callable[[Path], ReceiptT] | None
     """Registers a batch folder, or raises. With None, the folders are left for a later run to deliver."""
@@ -258,20 +259,20 @@ class ProducerNode[ReceiptT]:
             try:
                 if not needs_repair(out):
                     continue
-                with self.producer.batch(out):
+                with produce_batch(self.producer, out):
                     message = (
                         f"repaired {out}. If the node has also lost the batch's files, upload them with "
                         "`facechain submit`"
                     )
             except (ExplainedError, OSError, SigningError) as error:
                 reason = error.message if isinstance(error, ExplainedError) else error
-                self.producer.settings.warn(
+                self.producer.settings.messages.warn(
                     f"{reason}. To repair the batch, rerun the original `produce` command with `--out {out}` "
                     "and without --every, --batches and --keep. A batch made with --mark cannot be "
                     "repaired; move it elsewhere"
                 )
             else:
-                self.producer.settings.on_message(message)
+                self.producer.settings.messages.note(message)
 
     def _round(self, number: int) -> Round[ReceiptT]:
         out, receipt = self.folder.of_round(number), None
@@ -289,7 +290,7 @@ class ProducerNode[ReceiptT]:
                     raise
                 # A service must go on, even if a waiting folder was damaged beyond what `_repair_earlier` mends.
                 aside = out.rename(out.with_name(f"{out.name}.damaged-{time.time_ns()}"))
-                self.producer.settings.warn(f"moved a damaged batch to {aside}: {error}")
+                self.producer.settings.messages.warn(f"moved a damaged batch to {aside}: {error}")
                 return self._round(number)
         sizes = cluster_sizes(out)
         if self.deliver is not None:
@@ -304,28 +305,28 @@ class ProducerNode[ReceiptT]:
         )
 
     def _make(self, out: Path) -> None:
-        settings = self.producer.settings
-        if self.producer.mark is None or settings.store is None:
+        store = self.producer.store
+        if self.producer.mark is None or store is None:
             self._write(self.producer, out)
         else:  # marking gives other files each time, so every failed try would leave its own in the store
-            self._write(replace(self.producer, settings=replace(settings, store=None)), out)
-            settings.store.put_all(file.read_bytes() for file in (out / IMAGES).glob("*.png"))
+            self._write(replace(self.producer, store=None), out)
+            store.put_all(file.read_bytes() for file in (out / IMAGES).glob("*.png"))
 
-    def _write(self, producer: BatchProducer, out: Path) -> None:
+    def _write(self, producer: Producer, out: Path) -> None:
         if out.exists():
             discard_unfinished(out)
             return
         was_stopped = unfinished_folder(out).exists()
         try:
-            with producer.batch(out):
+            with produce_batch(producer, out):
                 return
         except BatchFolderError as error:
             if not was_stopped or self._can_pass(error):
                 raise
             # Nothing of it has been registered, and a service must start after its options were changed.
-            self.producer.settings.on_message(f"restarting the round because {error.message}")
+            self.producer.settings.messages.note(f"restarting the round because {error.message}")
         discard_unfinished(out)
-        with producer.batch(out):
+        with produce_batch(producer, out):
             return
 
     def _delete_old(self, delivered: int) -> None:
@@ -341,7 +342,7 @@ class ProducerNode[ReceiptT]:
             asked = [*again, *due]
             reasons = self.reasons_to_keep(asked) if asked else {}
             deletable = [folder for folder in asked if folder not in reasons]
-            self._patiently(partial(self.folder.delete, deletable, self.producer.settings.store))
+            self._patiently(partial(self.folder.delete, deletable, self.producer.store))
             self._note_spared(asked, reasons)
             if all(folder in reasons for folder in again):
                 break
@@ -355,7 +356,7 @@ class ProducerNode[ReceiptT]:
                 continue
             self._spared[folder] = reason
             if reason != before:
-                self.producer.settings.warn(f"--keep did not delete {folder} because {reason}")
+                self.producer.settings.messages.warn(f"--keep did not delete {folder} because {reason}")
 
     def _patiently[ResultT](self, step: Callable[[], ResultT]) -> ResultT:
         """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""

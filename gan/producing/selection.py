@@ -1,13 +1,12 @@
-"""Generate images in index order, and select those that are fit for a batch.
+"""Chooses the images of a batch among the candidates, which arrive in the order of their indices.
 
 Duplicates are dropped. So are images that resemble a training face, which the release filter detects. If a
-person has several images and one of them is dropped, all of them are.
+person has several images and one of them is dropped, all of them are. This is the one step that sees every image
+in turn, so it does as little as it can.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
-from typing import IO
+from collections.abc import Callable, Iterator
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,187 +14,141 @@ from numpy.typing import NDArray
 from facechain.consensus.latent_vectors import MAX_INDEX
 from facechain.gan.base.errors import ConfigError, FilterError
 from facechain.gan.real_faces.datasets import Pixels
-from facechain.gan.real_faces.generated_duplicates import DEFAULT_RMS_LEVELS, DuplicateFinder
 
-from .candidate_log import CandidateLog
-from .engine import Candidates, Engine
-from .image_spool import ImageSpool, open_spool
+from .candidate_log import CandidateLog, Draw
+from .chunk import Chunk
+from .duplicates import DuplicateFinder
+from .image_spool import ImageSpool
+from .options import BatchOptions
 
-MAX_CANDIDATES_PER_IMAGE = 10
+MAX_CANDIDATES_PER_IMAGE: Final = 10
 """Selecting a batch fails if more than this many images must be generated for each image requested."""
-BLANK_LEVELS = 4
+BLANK_LEVELS: Final = 4
 """An image is blank if no colour channel varies by more than this. Safety checkers write black images."""
 
-
-Progress = Callable[[str, int, int], object]
+type Progress = Callable[[str, int, int], object]
 """A progress callback that receives the step's name, the amount done and the total."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
-    """The images chosen for a batch, with counts of the candidates that were dropped."""
+    """The images that were chosen for a batch, with counts of the candidates that were dropped.
 
-    indices: tuple[int, ...]
-    images: Pixels | ImageSpool
-    candidates: int
-    rejected: int
-    duplicates: int
-    withheld: int = 0
-    """Number of images that were dropped after k-means clustering, because their cluster had too few members."""
-    computed_by: Mapping[str, str] = field(default_factory=dict)
-    """The kinds of device that generated the images, and the versions of their libraries."""
-    blank: tuple[int, ...] = ()
-    """The indices of a folder's images that were dropped because they have a single colour."""
-
-    def without(self, gone: NDArray[np.bool_]) -> Selection:
-        """Return a copy without the images for which `gone` (N,) is true.
-
-        They are counted in `withheld`, the number of images dropped because their cluster was too small.
-        """
-        images, staying = self.images, np.flatnonzero(~gone)
-        return replace(
-            self,
-            indices=tuple(np.asarray(self.indices, dtype=np.int64)[~gone].tolist()),
-            images=images.select(staying.tolist()) if isinstance(images, ImageSpool) else images[staying],
-            withheld=self.withheld + int(gone.sum()),
-        )
-
-
-def select_images(
-    engine: Engine,
-    *,
-    count: int,
-    micro_batch: int,
-    duplicate_rms: float = DEFAULT_RMS_LEVELS,
-    on_progress: Progress = lambda *_: None,
-    per_person: int = 1,
-    available: int | None = None,
-    spool: ImageSpool | None = None,
-    on_first: Callable[[Pixels], object] = lambda _: None,
-    on_chosen: Callable[[Sequence[int], Sequence[int]], object] = lambda *_: None,
-    first: int = 0,
-    log: IO[bytes] | None = None,
-) -> Selection:
-    """Take the images of `engine` from number `first` on, until `count` acceptable ones have been collected.
-
-    An image is dropped if it resembles a training face or repeats an earlier image, and with it the others of its
-    `per_person` consecutive ones. If the engine has only `available` images, blank ones are dropped too, and the
-    selection may be smaller than `count`. The images are collected in `spool`, or else in an array. With the spool's
-    `log`, an earlier run is continued (see `CandidateLog`). `on_first` gets the first accepted images.
-    `on_chosen` gets the generator indices and the places in the spool of further images, as soon as it is certain
-    that they are in the selection. `first` must begin a person.
-
-    Raises:
-        FilterError: so few images pass that the generator may have memorised its training set.
-    """
-    if count < 1:
-        raise FilterError(f"a batch needs at least 1 image, not {count}")
-    from threadpoolctl import threadpool_limits
-
-    with (
-        open_spool() if spool is None else nullcontext(spool) as images,
-        # The search for duplicates multiplies small matrices, which several threads only slow down.
-        threadpool_limits(limits=1, user_api="blas"),
-    ):
-        block, skipped = divmod(first, micro_batch)
-        found = _Collector(
-            images, first=first, skipped=skipped, per_person=per_person, duplicate_rms=duplicate_rms
-        )
-        needed, saved = _round_up(count, per_person), CandidateLog(images, log)
-        while len(found.indices) < needed and found.candidates != available:
-            if available is None and found.candidates > MAX_CANDIDATES_PER_IMAGE * needed + micro_batch:
-                raise found.too_few(count)
-            wanted = needed - len(found.indices) - found.waiting
-            if available is not None:
-                wanted = min(wanted, available - found.candidates)
-            stop = _round_up(first + found.candidates + wanted, micro_batch)
-            if stop > MAX_INDEX + 1:
-                raise ConfigError(
-                    f"image numbers for a seed cannot exceed {MAX_INDEX:,}", advice="lower --first"
-                )
-            for rendered in saved.candidates(engine, range(block, stop // micro_batch)):
-                if not found.indices and rendered.accepted.any():
-                    on_first(rendered.images[rendered.accepted])
-                earlier = len(found.indices)
-                found.add(rendered, drops_blank=available is not None)
-                new = found.indices[earlier:count]
-                on_chosen(new, [found.place_of(index) for index in new])
-                on_progress(
-                    "generate" if available is None else "read", min(len(found.indices), count), count
-                )
-            block = stop // micro_batch
-        if not found.indices:
-            raise found.too_few(count)
-        chosen = images.select([found.place_of(index) for index in found.indices[:count]])
-        return found.selection(chosen[:] if spool is None else chosen)
-
-
-class _Collector:
-    """Receives the micro-batches in order, lists the acceptable images, and counts the others.
-
-    `images` has every candidate by then. The first micro-batch begins `skipped` images before number `first`.
+    `available` is the number of images of a folder. Its blank ones are dropped too, and the batch may then be smaller
+    than its count. `chunk_images` is the size of the chunks that the selection yields.
     """
 
     def __init__(
-        self, images: ImageSpool, *, first: int, skipped: int, per_person: int, duplicate_rms: float
+        self, options: BatchOptions, log: CandidateLog, *, chunk_images: int, available: int | None = None
     ) -> None:
         self.indices: list[int] = []
         self.blank: list[int] = []
-        self.candidates = self.rejected = self.duplicates = 0
-        self.computed_by: dict[str, set[str]] = {}
-        self._first, self._skipped = first, skipped
-        self._per_person = per_person
+        self.candidates = self.rejected = self.duplicates = self.withheld = 0
+        self.is_complete = False
+        self._options, self._log = options, log
+        self._chunk_images, self._available = chunk_images, available
+        self._computed_by: dict[str, set[str]] = {}
+        self._spool_start = options.first // options.micro_batch * options.micro_batch
         self._finder = DuplicateFinder(
-            lambda kept: images[self.place_of(self.indices[kept])], rms_levels=duplicate_rms
+            lambda kept: log.spool[self.indices[kept] - self._spool_start], rms_levels=options.duplicate_rms
         )
         self._incomplete: tuple[Pixels, NDArray[np.bool_]] | None = None
 
     @property
-    def waiting(self) -> int:
+    def computed_by(self) -> dict[str, str]:
+        """The kinds of device that generated the images, and the versions of their libraries."""
+        return {name: ", ".join(sorted(values)) for name, values in self._computed_by.items()}
+
+    @property
+    def images(self) -> ImageSpool:
+        return self._images(self.indices)
+
+    def choose(self, draw: Draw, on_progress: Progress = lambda *_: None) -> Iterator[Chunk]:
+        """Draw candidates until the batch is full. Yield its images as soon as it is certain that they are in it.
+
+        Raises:
+            FilterError: so few images pass that the generator may have memorised its training set.
+        """
+        count, done = self._options.count, 0
+        while blocks := self._next_blocks():
+            for chunk in self._log.candidates(draw, blocks, self._options.micro_batch):
+                self._add(chunk)
+                chosen = min(len(self.indices), count)
+                on_progress("generate" if self._available is None else "read", chosen, count)
+                stop = chosen - chosen % self._chunk_images
+                yield from self.chunks(done, stop)
+                done = stop
+        if not self.indices:
+            raise self._too_few()
+        del self.indices[count:]
+        self.is_complete = True
+        yield from self.chunks(done)
+
+    def chunks(self, start: int = 0, stop: int | None = None) -> Iterator[Chunk]:
+        """Yield the chosen images, or those from number `start` to `stop`."""
+        for first in range(start, len(self.indices) if stop is None else stop, self._chunk_images):
+            indices = self.indices[first : first + self._chunk_images]
+            yield Chunk(indices=indices, pixels=self._images(indices)[:])
+
+    def withhold(self, is_withheld: NDArray[np.bool_]) -> None:
+        """Drop the images whose cluster is too small."""
+        self.indices = np.array(self.indices)[~is_withheld].tolist()
+        self.withheld = int(is_withheld.sum())
+
+    def _images(self, indices: list[int]) -> ImageSpool:
+        return self._log.spool.select([index - self._spool_start for index in indices])
+
+    @property
+    def _waiting(self) -> int:
         """The number of images whose person has more of them in the next micro-batch."""
-        return self.candidates % self._per_person
+        return self.candidates % self._options.per_person
 
-    def place_of(self, index: int) -> int:
-        """Return where the spool has the image with this generator index."""
-        return index - self._first + self._skipped
+    def _next_blocks(self) -> range:
+        """Return the numbers of the micro-batches that would fill the batch if none of their images were dropped."""
+        options, micro_batch = self._options, self._options.micro_batch
+        needed = options.next_person(options.count)
+        if len(self.indices) >= needed or self.candidates == self._available:
+            return range(0)
+        wanted = needed - len(self.indices) - self._waiting
+        if self._available is not None:
+            wanted = min(wanted, self._available - self.candidates)
+        elif self.candidates > MAX_CANDIDATES_PER_IMAGE * needed + micro_batch:
+            raise self._too_few()
+        start = options.first + self.candidates
+        blocks = range(start // micro_batch, -(-(start + wanted) // micro_batch))
+        if blocks.stop * micro_batch > MAX_INDEX + 1:
+            raise ConfigError(f"image numbers for a seed cannot exceed {MAX_INDEX:,}", advice="lower --first")
+        return blocks
 
-    def add(self, rendered: Candidates, *, drops_blank: bool) -> None:
-        new = slice(0 if self.candidates else self._skipped, None)
-        images, accepted = rendered.images[new], rendered.accepted[new]
-        first = self._first + self.candidates - self.waiting
+    def _add(self, chunk: Chunk) -> None:
+        per_person, new = (
+            self._options.per_person,
+            slice(max(0, self._options.first - chunk.indices[0]), None),
+        )
+        accepted = np.ones(len(chunk.indices), np.bool_)
+        accepted[list(chunk.rejected)] = False
+        images, accepted = chunk.pixels[new], accepted[new]
+        first = self._options.first + self.candidates - self._waiting
         self.candidates += len(images)
         if self._incomplete is not None:
             images = np.concatenate([self._incomplete[0], images])
             accepted = np.concatenate([self._incomplete[1], accepted])
-        for name, value in rendered.computed_by.items():
-            self.computed_by.setdefault(name, set()).add(value)
-        whole = len(images) - self.waiting
-        self._incomplete = (images[whole:], accepted[whole:]) if self.waiting else None
-        passed = np.flatnonzero(
-            accepted[:whole].reshape(-1, self._per_person).all(axis=1).repeat(self._per_person)
-        )
+        for name, value in chunk.computed_by.items():
+            self._computed_by.setdefault(name, set()).add(value)
+        whole = len(images) - self._waiting
+        self._incomplete = (images[whole:], accepted[whole:]) if self._waiting else None
+        passed = np.flatnonzero(accepted[:whole].reshape(-1, per_person).all(axis=1).repeat(per_person))
         self.rejected += whole - len(passed)
-        if drops_blank:
+        if self._available is not None:
             is_blank = np.array([_is_blank(images[place]) for place in passed], np.bool_)
             self.blank += (first + passed[is_blank]).tolist()
             passed = passed[~is_blank]
-        kept = passed[self._finder.add(images[passed], group=self._per_person)]
+        kept = passed[
+            self._finder.add(images if len(passed) == len(images) else images[passed], group=per_person)
+        ]
         self.duplicates += len(passed) - len(kept)
         self.indices += (first + kept).tolist()
 
-    def selection(self, images: Pixels | ImageSpool) -> Selection:
-        """Return the selection of `images`, which are the first of the acceptable ones."""
-        return Selection(
-            indices=tuple(self.indices[: len(images)]),
-            images=images,
-            candidates=self.candidates,
-            rejected=self.rejected,
-            duplicates=self.duplicates,
-            computed_by={name: ", ".join(sorted(values)) for name, values in self.computed_by.items()},
-            blank=tuple(self.blank),
-        )
-
-    def too_few(self, count: int) -> FilterError:
+    def _too_few(self) -> FilterError:
         remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
         if len(self.blank) == self.candidates:
             return FilterError("every image is blank", advice="check the program that made the images")
@@ -205,7 +158,7 @@ class _Collector:
                 advice="check that the generator's output depends on its input, or train it further",
             )
         advice = "the generator may have memorised its training set: do not release it"
-        if self._per_person > 1:
+        if self._options.per_person > 1:
             advice = (
                 "a person is dropped if any of their images is rejected, so try a lower --per-person. "
                 f"If that does not help, {advice}"
@@ -216,7 +169,3 @@ class _Collector:
 def _is_blank(image: Pixels) -> bool:
     spread = image.max(axis=0).max(axis=0) - image.min(axis=0).min(axis=0)  # faster than both axes at once
     return bool(spread.max() <= BLANK_LEVELS)
-
-
-def _round_up(number: int, step: int) -> int:
-    return -(-number // step) * step

@@ -112,6 +112,15 @@ class BatchSource:
         return None if isinstance(self.loaded, ImageFolder) else self.loaded
 
     @property
+    def generator_digest(self) -> bytes | None:
+        return None if isinstance(self.loaded, ImageFolder) else self.loaded.digest
+
+    @property
+    def folder(self) -> ImageFolder | None:
+        """The folder that the images are taken from, or None if they are generated."""
+        return self.loaded if isinstance(self.loaded, ImageFolder) else None
+
+    @property
     def available(self) -> int | None:
         """The number of images in a folder, or None for a generator."""
         return len(self.loaded.names) if isinstance(self.loaded, ImageFolder) else None

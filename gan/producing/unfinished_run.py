@@ -12,7 +12,7 @@ import json
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -28,9 +28,10 @@ from facechain.system.files.atomic_write import sync_folder, write_file
 from facechain.system.files.locks import file_lock
 from facechain.system.files.synced import make_folders
 
+from .candidate_log import CandidateLog
 from .description import BatchDescription
 from .folder import building_path
-from .image_spool import ImageSpool
+from .image_spool import scratch_file
 
 FORMAT: Final = "facechain-unfinished-run-1"
 RUN_FILE: Final = "run.json"
@@ -55,13 +56,11 @@ def discard_unfinished(out: Path) -> None:
 
 
 def stopped_description(out: Path) -> BatchDescription | None:
-    """Return the description of a stopped run of the batch `out`, without its seed. None if none can be read."""
+    """Return the description of a stopped run of the batch `out`, or None if none can be read."""
     run = UnfinishedRun(out=out, folder=unfinished_folder(out))
     with suppress(OSError, ExplainedError, KeyError, TypeError, ValueError):
         if run.is_stopped:
-            return BatchDescription.from_json(
-                (read_document(run.folder / RUN_FILE) or {})["description"], b""
-            )
+            return BatchDescription.read((read_document(run.folder / RUN_FILE) or {})["description"])
     return None
 
 
@@ -128,14 +127,13 @@ class UnfinishedRun:
         is_moved = self.is_written and not (self.folder / PIXELS_FILE).exists()
         return (self.folder / RUN_FILE).exists() and not (is_moved and not self.out.exists())
 
-    def begin(self, description: BatchDescription, *, is_seed_drawn: bool) -> None:
+    def begin(self, description: BatchDescription, seed: bytes, *, is_seed_drawn: bool) -> None:
         """Save the description of a new run, in place of all that the folder holds."""
         self.clear()
-        options = description.options
         content = {
             "format": FORMAT,
-            "description": replace(description, store_url=None).to_json(),  # the URL may have a password
-            "seed": options.seed.hex() if options.public else None,
+            "description": description.content,
+            "seed": seed.hex() if description.is_public else None,
             "is_seed_drawn": is_seed_drawn,
         }
         write_file(self.folder / RUN_FILE, json.dumps(content, indent=2).encode() + b"\n")
@@ -144,8 +142,10 @@ class UnfinishedRun:
         for name in (RUN_FILE, WRITTEN_FILE, LOG_FILE, PIXELS_FILE):
             (self.folder / name).unlink(missing_ok=True)
 
-    def stopped_seed(self, asked: BatchDescription, seeds: SeedStore, *, is_seed_drawn: bool) -> bytes | None:
-        """Return the seed of the stopped run that `asked` continues, or None if there is no stopped run.
+    def stopped_seed(
+        self, asked: BatchDescription, seed: bytes, seeds: SeedStore, *, is_seed_drawn: bool
+    ) -> bytes | None:
+        """Return the seed of the stopped run that `asked` continues with `seed`, or None if there is no stopped run.
 
         With `is_seed_drawn`, the user named no seed, so any that was drawn at random will do.
 
@@ -158,8 +158,8 @@ class UnfinishedRun:
             saved = read_document(self.folder / RUN_FILE) or {}
             if saved["format"] != FORMAT:
                 raise ValueError(f"its format is not {FORMAT}")
-            seed, commitment = asked.options.seed, saved["description"]["seed_commitment"]
-            stopped = BatchDescription.from_json(saved["description"], seed)
+            commitment = saved["description"]["seed_commitment"]
+            stopped = BatchDescription.read(saved["description"])
             takes_seed = is_seed_drawn and saved["is_seed_drawn"]
             kept = (
                 bytes.fromhex(saved["seed"])
@@ -172,7 +172,7 @@ class UnfinishedRun:
                 advice="delete that folder to start again",
             ) from error
         differences = stopped.differences(asked)
-        if not takes_seed and commitment != asked.to_json()["seed_commitment"]:
+        if not takes_seed and commitment != asked.content["seed_commitment"]:
             differences.append("--seed")
         if differences:
             raise self._other_batch(stopped, asked, differences)
@@ -196,12 +196,7 @@ class UnfinishedRun:
         building = building_path(self.out)
         leftovers = f"that folder and {building}" if building.exists() else "that folder"
         how = "repeat the original command to continue it"
-        if (
-            stopped.options.public
-            and stopped.reference is None
-            and asked.reference
-            and asked.reference.is_default
-        ):
+        if stopped.is_public and stopped.reference is None and asked.reference and asked.reference.is_default:
             how = "add --disclose unfiltered to continue it without a release filter"
         return BatchFolderError(
             f"{self.folder} contains a stopped run of {found}",
@@ -209,20 +204,26 @@ class UnfinishedRun:
         )
 
     @contextmanager
-    def candidate_files(self) -> Iterator[tuple[ImageSpool, IO[bytes]]]:
-        """Open the spool and its log, with what an earlier process saved in them."""
-        for name in (PIXELS_FILE, LOG_FILE):
-            (self.folder / name).touch()
-        with (self.folder / PIXELS_FILE).open("r+b") as pixels, (self.folder / LOG_FILE).open("r+b") as log:
-            yield ImageSpool(pixels), log
+    def candidates(self, *, are_kept: bool) -> Iterator[CandidateLog]:
+        """Open the candidates that an earlier process saved. Unless they `are_kept`, new files without a name are used."""
+        with ExitStack() as stack:
+
+            def open_file(path: Path) -> IO[bytes]:
+                if not are_kept:
+                    return stack.enter_context(scratch_file(self.folder))
+                path.touch()
+                return stack.enter_context(path.open("r+b"))
+
+            yield CandidateLog(open_file(self.folder / PIXELS_FILE), open_file(self.folder / LOG_FILE))
 
     def drop_candidates(self) -> None:
         """Free the disk space of the candidates, once the batch folder has its final name."""
         for name in (PIXELS_FILE, LOG_FILE):
             (self.folder / name).unlink(missing_ok=True)
 
-    def save_written(self, building: Path, counts: Mapping[str, object]) -> None:
+    def save_written(self, building: Path, batch: Mapping[str, object]) -> None:
         """Record that the batch in `building` is complete. Call this before that folder gets its final name."""
+        counts = {name: value for name, value in batch.items() if name != "path"}
         content = {"manifest_sha256": file_digest(building / MANIFEST_FILE).hex(), "counts": counts}
         write_file(self.folder / WRITTEN_FILE, canonical_json(content))
 

@@ -9,7 +9,7 @@ import pickle
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Final, cast
@@ -44,7 +44,7 @@ def map_in_threads[ArgumentT, ResultT](
     threads: int,
     queued: int = 0,
     name: str = THREAD_NAME,
-) -> Iterator[ResultT]:
+) -> Generator[ResultT]:
     """Yield `function(argument)` for each argument, in order, and compute the next results meanwhile.
 
     Unlike `Executor.map`, it reads at most `threads + queued` arguments ahead, so its memory is bounded. After an
@@ -70,21 +70,24 @@ class WorkerCalls:
     Each calling thread uses one core. Call `close` after use.
 
     `workers` replaces `WORKERS` for a job that uses `map`. Its first calls run side by side, so each worker is
-    preceded by `OWN_SECONDS`.
+    preceded by `OWN_SECONDS`. If the job's `expected_seconds` are as long as that, workers take over at once.
     """
 
-    def __init__(self, workers: int | None = None) -> None:
+    def __init__(self, workers: int | None = None, *, expected_seconds: float = 0) -> None:
         self.workers = workers or WORKERS
         self._own_threads = workers or 1
         self._pool = WorkerPool(worker_program(__name__), variables=SINGLE_THREADED)
         self._free = threading.Semaphore(self.workers)
         self._may_start = self.workers > 1 and can_start()
-        self._own_seconds = 0.0
+        self._own_seconds, self._expected_seconds = 0.0, expected_seconds
 
     @property
     def has_workers(self) -> bool:
         """Whether the next call goes to a worker."""
-        return self._may_start and self._own_seconds >= OWN_SECONDS * self._own_threads
+        return (
+            self._may_start
+            and max(self._own_seconds, self._expected_seconds) >= OWN_SECONDS * self._own_threads
+        )
 
     def call[ArgumentT, ResultT](
         self, function: Callable[[ArgumentT], ResultT], argument: ArgumentT
@@ -104,7 +107,7 @@ class WorkerCalls:
 
     def map[ArgumentT, ResultT](
         self, function: Callable[[ArgumentT], ResultT], arguments: Iterable[ArgumentT], *, here: bool = False
-    ) -> Iterator[ResultT]:
+    ) -> Generator[ResultT]:
         """Yield `function(argument)` for each argument, in order, with one call for each worker at a time.
 
         With `here`, all calls stay in threads of this process. That suits a function that releases the GIL, and has
@@ -112,10 +115,6 @@ class WorkerCalls:
         """
         call = function if here else partial(self.call, function)
         return map_in_threads(call, arguments, threads=self.workers, queued=self.workers)
-
-    def stay_in_process(self) -> None:
-        """Run all later calls in this process, because workers would not make up for the time of their start."""
-        self._may_start = False
 
     def close(self) -> None:
         """End the workers. Later calls run in this process."""

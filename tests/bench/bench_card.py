@@ -1,19 +1,19 @@
-"""`generate` and `produce` behind a simulated card; prints a JSON line for each measurement.
+"""`produce` behind a simulated card that takes no time, beside the last release and a plain loop; prints a JSON line.
 
-The card returns stored portraits. They are generated first, and kept in the folder STORE if that is given. Each
-command runs once in a new process, and is timed from its start to its exit. Its limit is the processor time of all
-its processes, divided by the cores. `files_sha256` covers the output, so that two versions can be compared.
-Further options, such as `--reference FACES`, go to the commands. With `--device cpu`, the real generator runs.
+The card returns stored images. They are generated first, and kept in the file STORE if that is given. The plain loop
+encodes, hashes, describes and writes the same images in one process. Each of the three runs ROUNDS times in turn, in
+a new process, and is timed from its start to its exit. The figures are medians.
 
-For `generate` and `produce`, the card takes no time. For `overlap`, it takes about as long for an image as all cores
-need to encode it. `produce` then runs ROUNDS times in each of two orders, in turns: encoding while the card works, and
-encoding afterwards. The figures are medians.
+`processor_ms` is the time of all processes for each image, and `of_loop` divides it by the loop's. `main_ms` is that
+of the command's own process. It is an upper bound of the work that more cores cannot share, because it includes the
+start, and threads that run side by side. Both releases must write the same files. Further options go to `produce`.
 
-Run: PYTHONPATH=tests python tests/bench/bench_card.py [--images 5000] [--only generate|produce|overlap] [--rounds 3]
-     [--portraits STORE] [OPTIONS]
+Run: PYTHONPATH=tests python tests/bench/bench_card.py [--images 2000] [--generator portraits] [--rounds 3]
+     [--stored STORE] [OPTIONS]
 """
 
 import argparse
+import atexit
 import hashlib
 import json
 import os
@@ -22,151 +22,150 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import nullcontext
-from functools import partial
+from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
-from unittest.mock import patch
 
 import numpy as np
 
-from facechain.cli.main import main as facechain
-from facechain.gan.models.generators.generation import DEFAULT_MICRO_BATCH, Renderer
-from facechain.gan.models.generators.load_generator import open_any_generator
-from facechain.gan.models.generators.onnx_generator import TRIAL_IMAGES
-from facechain.gan.models.generators.portrait_options import portrait_codes
-from facechain.gan.producing.folder import encode_images
-from facechain.system.resources import usable_cores
-from support.pretend_onnx_cuda import pretend_onnx_cuda
-
 SEED = bytes(range(32))
-COMMANDS = {"generate": (), "produce": ("--no-submit",)}
-SPARE = 1.05
-"""More portraits are stored than asked for, to replace those that a filter rejects."""
-STORE_VARIABLE = "BENCH_STORED_PORTRAITS"
-DELAY_VARIABLE = "BENCH_CARD_SECONDS_PER_IMAGE"
-ORDER_VARIABLE = "BENCH_ENCODES"
-ORDERS = ("afterwards", "meanwhile")
-TIMED_MICRO_BATCHES = 8
+MICRO_BATCH = 64
+SPARE = 1.2
+"""More images are stored than asked for, to replace those that a filter rejects."""
 
 
-def stored_file(store, codes):
-    """Return the file of the micro-batch that begins with the first of these codes."""
-    return store / f"{hashlib.sha256(codes[0].tobytes()).hexdigest()}.npy"
+def fill(store, generator, images):
+    from facechain.gan.models.generators.generation import Renderer
+    from facechain.gan.models.generators.load_generator import open_any_generator
+
+    loaded = open_any_generator(generator)[0]
+    blocks = range(round(images * SPARE) // MICRO_BATCH + 1)
+    shape = (len(blocks), MICRO_BATCH, loaded.height, loaded.width, 3)
+    if not store.exists() or len(np.load(store, mmap_mode="r")) < len(blocks):
+        stored = np.lib.format.open_memmap(store, "w+", np.uint8, shape)
+        for block, pixels in enumerate(
+            Renderer(loaded, seed=SEED, device="cpu").render_micro_batches(blocks)
+        ):
+            stored[block] = pixels
 
 
-def fill(store, images):
-    renderer = Renderer(open_any_generator("portraits")[0], seed=SEED, device="cpu")
-    starts = range(0, round(images * SPARE), DEFAULT_MICRO_BATCH)
-    files = [stored_file(store, portrait_codes(SEED, [start], renderer.portraits)[0]) for start in starts]
-    missing = [block for block, file in enumerate(files) if not file.exists()]
-    store.mkdir(exist_ok=True)
-    for block, pixels in zip(missing, renderer.render_micro_batches(missing), strict=True):
-        np.save(files[block], np.ascontiguousarray(pixels.transpose(0, 3, 1, 2)))
+def produce_behind_card(store, times, *words):
+    """Run the command with a renderer that derives the latent vectors, and then returns the stored images."""
+    from facechain.cli.main import main as facechain
+
+    package = "models.generators" if find_spec("facechain.gan.models") else "faces"
+    renderer = import_module(f"facechain.gan.{package}.generation").Renderer
+    stored, open_renderer, render = (
+        np.load(store, mmap_mode="r"),
+        renderer.__init__,
+        renderer.render_micro_batch,
+    )
+
+    def open_card(self, loaded, **options):
+        open_renderer(self, loaded, **options | {"device": "cpu"})
+        if self.seed == SEED:
+            self.facts, self._workers = {**self.facts, "device": "cuda"}, 1
+
+    def render_on_card(self, block):
+        if self.seed != SEED:
+            return render(self, block)
+        self._latents(range(block * MICRO_BATCH, (block + 1) * MICRO_BATCH))
+        return np.array(stored[block])
+
+    renderer.__init__, renderer.render_micro_batch = open_card, render_on_card
+    atexit.register(lambda: Path(times).write_text(str(time.process_time())))
+    sys.argv[1:] = words
+    facechain()
 
 
-def answer(store, compute, inputs):
-    """Return the stored portraits of a call. Those by which facechain tests the card are computed."""
-    ((name, codes),) = inputs.items()
-    if (file := stored_file(store, codes)).exists():
-        time.sleep(len(codes) * float(os.environ.get(DELAY_VARIABLE, "0")))
-        return [np.load(file) / np.float32(127.5) - 1]
-    (images,) = compute({name: codes[:TRIAL_IMAGES]})
-    return [np.resize(images, (len(codes), *images.shape[1:]))]
+def plain_loop(store, count, out):
+    from facechain.gan.producing.clusters.face_attributes import FaceFeatures
+    from facechain.gan.real_faces.face_framing import FaceFraming
+    from facechain.media.pixels.perceptual_hashing import perceptual_hashes
+    from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+    from facechain.media.pixels.png_encoding import PngEncoding, encode_png
+
+    stored = np.load(store, mmap_mode="r")
+    images, are_portraits = stored.reshape(-1, *stored.shape[2:])[: int(count)], stored.shape[2] == 128
+    encoding, describe = (
+        PngEncoding.for_new_files(are_portraits=are_portraits),
+        FaceFeatures(FaceFraming.FAIRFACE),
+    )
+    Path(out).mkdir()
+    for start in range(0, len(images), MICRO_BATCH):
+        group = np.array(images[start : start + MICRO_BATCH])
+        perceptual_hashes(group)
+        if are_portraits:  # the others are clustered by their pixels
+            describe(group)
+        for index, image in enumerate(group, start):
+            data = encode_png(image, encoding)
+            hashlib.sha256(data).digest()
+            pixel_hash(Pixels.from_array(image))
+            Path(out, f"{index:08d}.png").write_bytes(data)
 
 
-def measure(command, images, options, *, store, place, variables=()):
-    out, digest = place / command, hashlib.sha256()
-    words = [command, *COMMANDS[command], "--generator=portraits", "--device=cuda", f"--seed={SEED.hex()}"]
+def measure(words, place, code=None):
+    """Run this file in a new process, with the release at `code` if that is given. Its output goes to `place`."""
+    place.mkdir()
+    variables = {"FACECHAIN_DATA_DIR": str(place / "data"), "OPENBLAS_NUM_THREADS": "1"}
+    variables |= {"PYTHONPATH": str(code)} if code else {}
+    os.sync()
     begun = time.perf_counter()
     with subprocess.Popen(
-        [sys.executable, __file__, *words, f"--count={images}", f"--out={out}", *options],
-        env=os.environ
-        | {STORE_VARIABLE: str(store), "FACECHAIN_DATA_DIR": str(place / "data")}
-        | dict(variables),
-        stdout=subprocess.DEVNULL,
+        [sys.executable, __file__, *map(str, words)], env=os.environ | variables, stdout=subprocess.DEVNULL
     ) as process:
         _, status, usage = os.wait4(process.pid, 0)
-    seconds, processor_seconds = time.perf_counter() - begun, usage.ru_utime + usage.ru_stime
+    run = {"seconds": time.perf_counter() - begun, "processor_ms": usage.ru_utime + usage.ru_stime}
     assert status == 0
-    for file in filter(Path.is_file, sorted(out.rglob("*"))):
-        digest.update(bytes(file.relative_to(out)) + file.read_bytes())
-    return {
-        "bench": "card",
-        "command": command,
-        "images": images,
-        "cores": usable_cores(),
-        "images_per_second": round(images / seconds, 1),
-        "share_of_limit": round(processor_seconds / usable_cores() / seconds, 2),
-        "processor_ms_per_image": round(1_000 * processor_seconds / images, 1),
-        "largest_process_mib": usage.ru_maxrss // 1_024,
-        "files_sha256": digest.hexdigest()[:16],
-    }
-
-
-def encoding_seconds(store):
-    """Return the elapsed time in which all cores encode one portrait."""
-    files = sorted(store.iterdir())[:TIMED_MICRO_BATCHES]
-    images = np.concatenate([np.load(file).transpose(0, 2, 3, 1) for file in files]).copy()
-    begun = time.perf_counter()
-    encode_images(range(len(images)), images, threads=usable_cores())
-    return (time.perf_counter() - begun) / len(images)
-
-
-def compare_orders(images, options, *, store, place, rounds):
-    runs, delays = {order: [] for order in ORDERS}, []
-    for number in range(rounds):
-        delays.append(encoding_seconds(store))
-        for order in reversed(ORDERS) if number % 2 else ORDERS:
-            variables = {DELAY_VARIABLE: str(delays[-1]), ORDER_VARIABLE: order}
-            run = measure("produce", images, options, store=store, place=place / order, variables=variables)
-            runs[order].append(run)
-            shutil.rmtree(place / order)
-    (digest,) = {run["files_sha256"] for order in ORDERS for run in runs[order]}
-    figures = ("images_per_second", "processor_ms_per_image", "largest_process_mib")
-    speedups = [
-        round(new["images_per_second"] / old["images_per_second"], 2)
-        for old, new in zip(*runs.values(), strict=True)
-    ]
-    return {
-        "bench": "card",
-        "command": "overlap",
-        "images": images,
-        "cores": usable_cores(),
-        "card_ms_per_image": round(1_000 * median(delays), 1),
-        **{order: {name: median(run[name] for run in runs[order]) for name in figures} for order in ORDERS},
-        "speedup": median(speedups),
-        "speedups": speedups,
-        "files_sha256": digest,
-    }
+    if (place / "times").exists():
+        run["main_ms"] = float((place / "times").read_text())
+    records = [place / "out" / name for name in ("manifest.json", "records.bin", "metadata.jsonl")]
+    digest = hashlib.sha256(b"".join(path.read_bytes() for path in records if path.exists())).hexdigest()
+    shutil.rmtree(place)
+    return run | {"largest_process_mib": usage.ru_maxrss / 1_024}, digest
 
 
 def main():
+    from facechain.system.resources import usable_cores
+    from netns.releases import old_release
+
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
-    parser.add_argument("--images", type=int, default=5_000)
-    parser.add_argument("--only", choices=(*COMMANDS, "overlap"))
+    parser.add_argument("--images", type=int, default=2_000)
+    parser.add_argument("--generator", default="portraits")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--portraits", type=Path)
+    parser.add_argument("--stored", type=Path)
     given, options = parser.parse_known_args()
+    runs, digests = {"now": [], "release": [], "loop": []}, set()
     with tempfile.TemporaryDirectory(prefix="facechain-card-") as name:
-        store = given.portraits or Path(name) / "portraits"
-        fill(store, given.images)
-        for command in [given.only] if given.only else (*COMMANDS, "overlap"):
-            run = (
-                partial(compare_orders, rounds=given.rounds)
-                if command == "overlap"
-                else partial(measure, command)
-            )
-            print(json.dumps(run(given.images, options, store=store, place=Path(name))), flush=True)
+        store, place = given.stored or Path(name, "stored.npy"), Path(name, "run")
+        fill(store, given.generator, given.images)
+        words = ["--card", store, place / "times", "produce", "--no-submit", f"--generator={given.generator}"]
+        words += [f"--seed={SEED.hex()}", f"--count={given.images}", f"--out={place / 'out'}", *options]
+        release = old_release(Path(__file__).parents[2], Path(name, "release"))
+        for _ in range(given.rounds):
+            for kind, code in (("now", None), ("release", release)):
+                run, digest = measure(words, place, code)
+                runs[kind].append(run)
+                digests.add(digest)
+            runs["loop"].append(measure(["--loop", store, given.images, place / "out"], place)[0])
+    assert len(digests) == 1, "the releases wrote different files"
+    result = {"bench": "card", "generator": given.generator, "images": given.images, "cores": usable_cores()}
+    for kind, rounds in runs.items():
+        scales = {name: 1_000 / given.images if name.endswith("_ms") else 1 for name in rounds[0]}
+        result[kind] = {
+            name: round(scale * median(run[name] for run in rounds), 2) for name, scale in scales.items()
+        }
+    for kind in ("now", "release"):
+        result[kind]["of_loop"] = round(result[kind]["processor_ms"] / result["loop"]["processor_ms"], 2)
+    print(json.dumps(result))
 
 
 if __name__ == "__main__":
-    if STORE_VARIABLE in os.environ:
-        afterwards = patch("facechain.gan.producing.engine.LocalEngine.is_on_gpu", new=False)
-        with (
-            pretend_onnx_cuda(on_run=partial(answer, Path(os.environ[STORE_VARIABLE]))),
-            afterwards if os.environ.get(ORDER_VARIABLE) == "afterwards" else nullcontext(),
-        ):
-            facechain()
-    else:
-        main()
+    match sys.argv[1:]:
+        case ["--card", *arguments]:
+            produce_behind_card(*arguments)
+        case ["--loop", *arguments]:
+            plain_loop(*arguments)
+        case _:
+            main()

@@ -8,6 +8,7 @@ files in memory, which no program that writes the same files can avoid.
 Run: PYTHONPATH=tests python tests/bench/bench_produce.py [IMAGES] [ROUNDS] [GENERATOR]
 """
 
+import hashlib
 import json
 import sys
 import tempfile
@@ -20,9 +21,9 @@ import numpy as np
 
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator
-from facechain.gan.producing.folder import encode_images
-from facechain.media.pixels.png_encoding import PngEncoding
+from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.system.resources import usable_cores
+from facechain.system.workers.worker_calls import map_in_threads
 from support.trial import synced_write_ms, trial_network
 
 NODES: Final = 3
@@ -36,7 +37,11 @@ def floors_per_second(generator: str) -> tuple[float, float]:
     begun = time.perf_counter()
     images = np.stack([image for _, image in renderer.render(range(FLOOR_IMAGES))])
     generated = time.perf_counter()
-    encode_images(range(FLOOR_IMAGES), images, encoding=encoding, threads=usable_cores())
+    list(
+        map_in_threads(
+            lambda image: hashlib.sha256(encode_png(image, encoding)), images, threads=usable_cores()
+        )
+    )
     return FLOOR_IMAGES / (generated - begun), FLOOR_IMAGES / (time.perf_counter() - begun)
 
 

@@ -31,8 +31,8 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.provenance_records import read_stages
 from facechain.gan.models.latents import parse_seed
 from facechain.gan.producing import folder as batches
-from facechain.media.pixels.perceptual_hashing import perceptual_hashes
-from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+from facechain.gan.producing import stages as steps
+from facechain.gan.producing.chunk import Chunk
 from support.trial import trial_network
 
 SAMPLE_SECONDS = 0.05
@@ -48,17 +48,10 @@ def write_batch(portraits, seed, images, path):
             paths = [portraits / f"{index:08d}.png" for index in indices]
             files = tuple(item.read_bytes() for item in paths)
             pixels = np.stack([np.asarray(Image.open(item)) for item in paths])
-            encoded = batches.EncodedImages(
-                indices=tuple(indices),
-                width=pixels.shape[2],
-                height=pixels.shape[1],
-                files=files,
-                objects=tuple(map(batches.describe_object, files)),
-                pixel_hashes=tuple(pixel_hash(Pixels.from_array(image)) for image in pixels),
-                perceptual=tuple(perceptual_hashes(pixels)),
+            chunk = steps.hash_images(perceptual=True).work(
+                Chunk(indices=indices, pixels=pixels, files=files)
             )
-            batches.write_image_files(building, encoded)
-            parts.append(replace(encoded, files=()))
+            parts.append(steps.write(building / "images").work(chunk))
         stages = read_stages(portraits / "stage.json")
         clustering = replace(
             stages[-1],
@@ -77,7 +70,9 @@ def write_batch(portraits, seed, images, path):
             filter=None,
             store=None,
         )
-        batches.write_records(building, batches.join_encoded(parts), labels=[0] * images, facts=facts)
+        batches.write_records(
+            building, (images := Chunk.joined(parts)), images.manifest(), labels=[0] * images, facts=facts
+        )
 
 
 def save(url, path):

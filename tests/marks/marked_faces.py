@@ -10,11 +10,11 @@ from PIL import Image
 from facechain.gan.base.device import open_device
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_generator
-from facechain.gan.producing.folder import BatchFacts, encode_images
+from facechain.gan.producing.folder import BatchFacts
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark.registration_code import watermark_code
-from support.batch_folders import write_batch_folder
+from support.batch_folders import encode_images, write_batch_folder
 from support.marking import marker
 from support.submitting import SEED
 

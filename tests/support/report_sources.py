@@ -23,10 +23,11 @@ from facechain.gan.models.expression.inference_inputs import batch_file_hashes
 from facechain.gan.models.expression.predictions_file import make_table, write_table
 from facechain.gan.models.generators.load_generator import open_generator
 from facechain.gan.producing.clusters.clustering import ClusteringOptions
-from facechain.gan.producing.produce import produce
-from facechain.gan.producing.provenance import ProduceOptions
+from facechain.gan.producing.options import BatchOptions
+from facechain.gan.producing.source import BatchSource
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.gan.research.ablation import ClusterRow, TrainingRow, write_ablation
+from support.batch_folders import make_batch
 from support.faces import made_faces, write_zip
 
 OPTIONS = ("evaluation", "batch", "receipt", "ablation", "faces")
@@ -59,8 +60,8 @@ def make_report_sources(run_folder: Path, folder: Path, device: Device) -> dict[
     stages = extend(stages, evaluation_record(found, document, stages))
     privacy = StageRecord(label="privacy", stage_type=StageType.PRIVACY, name=HOSTILE_NAME)
     write_stages(folder / "measured", extend(stages, privacy))
-    produced = ProduceOptions(count=30, seed=bytes(32), clustering=ClusteringOptions(clusters=5))
-    produce(folder / "batch", loaded=loaded, model_stages=stages, options=produced, device=device)
+    produced = BatchOptions(count=30, seed=bytes(32), clustering=ClusteringOptions(clusters=5))
+    make_batch(folder / "batch", BatchSource(loaded=loaded, stages=stages, model=None), produced)
     count = _write_expressions(folder / "batch")
     _write_receipt(folder / "receipt.json", folder / "batch", count)
     _write_ablation(folder / "ablation")

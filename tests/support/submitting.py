@@ -11,10 +11,10 @@ import pytest
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.provenance_records import StageRecord
-from facechain.gan.producing.folder import BatchFacts, encode_images
+from facechain.gan.producing.folder import BatchFacts
 from facechain.gan.real_faces.datasets import Pixels
 from support.api_thread import ApiThread
-from support.batch_folders import write_batch_folder
+from support.batch_folders import encode_images, write_batch_folder
 from support.chain import make_genesis
 from support.pictures import make_picture
 

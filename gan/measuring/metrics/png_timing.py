@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Record, Records
-from facechain.gan.models.generators.generation import describe_object
 from facechain.gan.real_faces.datasets import Pixels
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
@@ -55,7 +55,7 @@ def _commit(decoded: list[DecodedImage], files: list[bytes]) -> bytes:
     records = (
         Record(
             pixel_hash=pixel_hash(image),
-            file_hash=describe_object(data).file_hash,
+            file_hash=sha256(data),
             generator_index=index,
             cluster=0,
         )

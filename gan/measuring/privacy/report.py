@@ -48,17 +48,18 @@ from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator, run_folder
 from facechain.gan.models.generators.measurements import open_measurement_folder, with_measurements
 from facechain.gan.models.networks import make_discriminator
+from facechain.gan.producing.duplicates import unique_images
 from facechain.gan.producing.filtering.release_filter import (
     DEFAULT_FALSE_MATCH_RATE,
     ReferenceFilter,
     framing_facts,
     unnamed_caveat,
 )
+from facechain.gan.producing.options import DUPLICATE_RMS_LEVELS
 from facechain.gan.real_faces.data_record import RECORD_FILE, read_data_facts
 from facechain.gan.real_faces.dataset_comparison import describe_split_fault
 from facechain.gan.real_faces.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.real_faces.framing_check import framing_difference
-from facechain.gan.real_faces.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
 from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
@@ -270,7 +271,7 @@ def report_on(
         **filtered,
         **verified,
         "duplicates": int((~unique_images(generated)).sum()),
-        "duplicate_rms_levels": DEFAULT_RMS_LEVELS,
+        "duplicate_rms_levels": DUPLICATE_RMS_LEVELS,
         **unnamed_caveat(training, held_out, UNTESTED_PEOPLE),
     }
     guarantee = _guarantee(before)

@@ -1,50 +1,39 @@
-"""Saves the predicted facial expressions of a batch of generated images in the folder that has those images.
+"""Predicts the facial expressions of a batch of generated images, and reads the predictions from its folder.
 
 Reading the predictions checks that they still belong to the folder's images. They stay off the chain: they
 are neither signed nor submitted.
 """
 
-from collections.abc import Callable
 from pathlib import Path
 
-from facechain.gan.base.device import Device
+import numpy as np
+from PIL import Image
+
+from facechain.gan.base.device import open_device
 from facechain.gan.base.errors import DatasetError
+from facechain.gan.real_faces.decode_image import Pixels, fit
 from facechain.media.dataset.layout import EXPRESSIONS_FILE
 
-from .checkpoints import LoadedClassifier
-from .dataset import LabelledFaces
-from .inference import predict
-from .inference_inputs import batch_file_hashes, open_images
-from .predictions_file import ExpressionTable, make_table, read_table, write_table
+from .checkpoints import load_classifier
+from .dataset import LabelledFaces, to_grey
+from .inference import Probabilities, predict
+from .inference_inputs import batch_file_hashes
+from .predictions_file import ExpressionTable, read_table
 
 
-def annotate_batch(
-    folder: Path,
-    loaded: LoadedClassifier,
-    device: Device,
-    on_progress: Callable[[str, int, int], object] = lambda *_: None,
-) -> ExpressionTable:
-    """Predict the facial expression in each image of a folder, and write or replace its `expressions.jsonl`.
+class FaceClassifier:
+    """The built-in classifier on a device, for images that are still in memory."""
 
-    `on_progress` is called with the name of the step, the number of images done, and their total.
+    def __init__(self, device: str) -> None:
+        self._loaded, self._device = load_classifier(None), open_device(device, bf16=False)
+        self._loaded.module.to(self._device.torch_device)
+        self.digest = self._loaded.digest
 
-    Raises:
-        DatasetError: the folder's images differ from those that its `manifest.json` lists.
-    """
-    faces = open_images([folder], resolution=loaded.config.classifier.resolution)
-    check_matches_manifest(folder, faces)
-    done = 0
-
-    def advance(count: int) -> None:
-        nonlocal done
-        done += count
-        on_progress("classify expressions", done, len(faces))
-
-    advance(0)
-    probabilities = predict(loaded.module, faces.images, device, on_images=advance)
-    table = make_table(faces.names, faces.file_hashes, probabilities, classifier=loaded.digest)
-    write_table(folder / EXPRESSIONS_FILE, table)
-    return table
+    def __call__(self, images: Pixels) -> Probabilities:
+        """Return for RGB images what `facechain expression predict` gives for their files."""
+        side = self._loaded.config.classifier.resolution
+        grey = np.stack([to_grey(fit(Image.fromarray(image), side)) for image in images])
+        return predict(self._loaded.module, grey, self._device)
 
 
 def read_annotation(folder: Path) -> ExpressionTable:

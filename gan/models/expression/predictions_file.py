@@ -4,7 +4,7 @@ A batch folder may contain this file as off-chain metadata. Readers check it aga
 module does not need torch.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -60,7 +60,7 @@ class ExpressionTable:
 def make_table(
     names: Sequence[str],
     file_hashes: Sequence[bytes],
-    probabilities: NDArray[np.float32],
+    probabilities: Iterable[Iterable[float]],
     *,
     classifier: bytes,
 ) -> ExpressionTable:

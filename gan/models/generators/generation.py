@@ -1,4 +1,4 @@
-"""Render images deterministically from a generator, a seed and an index, and encode them as PNG.
+"""Render images deterministically from a generator, a seed and an index.
 
 Floating-point results depend on how many images are computed together. The generator therefore always
 computes a fixed group of *m* images (a micro-batch), even if only one of them is wanted. Image *i* is row *i
@@ -8,34 +8,19 @@ Several micro-batches run in parallel, as far as cores and memory allow.
 PyTorch is imported only for a generator that needs it, and not for one in an ONNX file.
 """
 
-import hashlib
 import itertools
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from functools import partial
-from pathlib import Path
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from facechain.consensus.latent_vectors import MAX_INDEX
 from facechain.gan.base.errors import ConfigError, check_range
-from facechain.gan.base.json_files import canonical_json
 from facechain.gan.models.latents import latent_batch
 from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
-from facechain.media.dataset.layout import MANIFEST_FILE, STAGE_FILE
-from facechain.media.dataset.people import portrait_columns
-from facechain.media.dataset.table import FILE_NAME, write_metadata
-from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
-from facechain.media.pixels.png_encoding import PngEncoding, encode_png
-from facechain.system.files.atomic_write import write_atomically
-from facechain.system.files.synced import make_folders, sync_files
 from facechain.system.resources import spare_memory_bytes, usable_cores
 from facechain.system.workers.worker_calls import map_in_threads
 
 from .call_memory import calls_that_fit, measure_call
-from .image_workers import PIECE_PIXELS, open_workers
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
-from .output_folder import MANIFEST_FORMAT, kept_image, own_leftovers, present_images
 from .portrait_options import PortraitOptions, portrait_codes
 
 if TYPE_CHECKING:
@@ -55,7 +40,6 @@ GENERATION_THREADS = 1
 
 With more, PyTorch splits its sums among them, and the pixels would depend on the number of cores.
 """
-PNG_MEDIA_TYPE = "image/png"
 NAME_DIGITS = 8
 OUTPUT_PIXEL_BYTES = 48
 """The memory for each pixel of a micro-batch while it is rounded: four copies of three float32 values."""
@@ -65,25 +49,6 @@ _FITTING_CALLS: dict[tuple[bytes, int], int] = {}
 
 Only a process's first measurement is valid, because later calls reuse the memory that the runtime has kept.
 """
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ImageObject:
-    """The hash, size and media type of one image file, for the batch's list of files (its manifest)."""
-
-    file_hash: bytes
-    size_bytes: int
-    media_type: str = PNG_MEDIA_TYPE
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WrittenImages:
-    """Summary of the images that `write_images` wrote."""
-
-    count: int
-    first: int
-    manifest_digest: bytes
-    images_per_second: float
 
 
 class Renderer:
@@ -137,7 +102,7 @@ class Renderer:
         self.image_pixels = loaded.width * loaded.height
         self._output_bytes = OUTPUT_PIXEL_BYTES * micro_batch * self.image_pixels
 
-    def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
+    def render(self, indices: Sequence[int]) -> Generator[tuple[int, Pixels]]:
         """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
         if list(indices) != sorted(set(indices)) or not all(0 <= i <= MAX_INDEX for i in indices):
             raise ConfigError(
@@ -237,122 +202,3 @@ def quantize(images: torch.Tensor) -> Pixels:
 def image_name(index: int) -> str:
     """Return the file name of the generated image number `index`: the zero-padded number, then `.png`."""
     return f"{index:0{NAME_DIGITS}d}.png"
-
-
-def describe_object(data: bytes) -> ImageObject:
-    """Return a PNG file's SHA-256 and size, as the batch's list of files (its manifest) records them."""
-    return ImageObject(file_hash=hashlib.sha256(data).digest(), size_bytes=len(data))
-
-
-def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
-    """Serialise a batch's list of image files (its manifest) as canonical JSON, ready to be hashed.
-
-    docs/formats.md describes the format.
-    """
-    entries = [
-        {"media_type": item.media_type, "name": item.file_hash.hex(), "size": item.size_bytes}
-        for item in objects
-    ]
-    return canonical_json({"format": MANIFEST_FORMAT, "objects": entries})
-
-
-def _encode_piece(
-    piece: Sequence[tuple[int, Pixels]], *, copies: CopyOptions, encoding: PngEncoding, kept_in: Path | None
-) -> list[tuple[int, bytes, ImageObject]]:
-    """Encode and hash numbered images. With `kept_in`, return that folder's complete files of them instead."""
-    files = []
-    for index, original in piece:
-        pixels = original if copies == UNCHANGED else make_copy(original, options=copies)
-        data = (
-            encode_png(pixels, encoding)
-            if kept_in is None
-            else kept_image(kept_in / image_name(index), pixels)
-        )
-        if data is not None:
-            files.append((index, data, describe_object(data)))
-    return files
-
-
-def _encoded(
-    renderer: Renderer, indices: Sequence[int], copies: CopyOptions, *, kept_in: Path | None = None
-) -> Iterator[tuple[int, bytes, ImageObject]]:
-    """Yield each image's index, file and hash. All cores encode while the generator makes the next images."""
-    pixels = max(renderer.image_pixels * (4 if copies.border else 1), (copies.size or 0) ** 2)
-    images = renderer.render(indices)
-    pieces = iter(lambda: list(itertools.islice(images, max(1, PIECE_PIXELS // pixels))), [])
-    encoding = PngEncoding.for_new_files(are_portraits=renderer.portraits is not None)
-    encode = partial(_encode_piece, copies=copies, encoding=encoding, kept_in=kept_in)
-    with open_workers(pixels) as calls:
-        if renderer.facts["device"] == "cpu":
-            calls.stay_in_process()  # threads keep up with such a generator
-        for files in calls.map(encode, pieces):
-            yield from files
-
-
-def write_images(
-    renderer: Renderer,
-    out: Path,
-    *,
-    count: int,
-    first: int = 0,
-    on_image: Callable[[], object] = lambda: None,
-    copies: CopyOptions = UNCHANGED,
-    write_first_record: Callable[[], object] = lambda: None,
-) -> WrittenImages:
-    """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
-
-    A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
-    asked to show. `copies` gives the images a border or another size. Images that `out` has already are compared
-    first, and kept. So a run can be repeated, and a stopped one continued.
-
-    `write_first_record` writes a `stage.json` that does not describe the images yet. It is called before the first
-    image, so that even a stopped run leaves none without its generator's verdict.
-
-    Raises:
-        ConfigError: `out` contains other PNG files, or a file of the user's that would be replaced. Nothing has been
-            changed then.
-    """
-    make_folders(out)
-    started = time.monotonic()
-    indices = range(first, first + count)
-    present = present_images(out, indices)
-    leftovers = own_leftovers(out, has_table=renderer.portraits is not None)
-    described: dict[int, ImageObject] = {}
-    for index, _, item in _encoded(renderer, present, copies, kept_in=out):
-        described[index] = item
-        on_image()
-
-    def reset_records() -> None:
-        for path in set(leftovers) - {out / STAGE_FILE}:
-            path.unlink(missing_ok=True)
-        write_first_record()
-
-    # The records of kept images stay until the new images are complete.
-    if not described or out / STAGE_FILE not in leftovers:
-        reset_records()
-    for index, data, item in _encoded(renderer, [i for i in indices if i not in described], copies):
-        (out / image_name(index)).write_bytes(data)
-        described[index] = item
-        on_image()
-    sync_files(f"{out}/{image_name(index)}" for index in indices)
-    reset_records()
-    objects = [described[index] for index in indices]
-    manifest = manifest_bytes(objects)
-    write_atomically(out / MANIFEST_FILE, lambda path: path.write_bytes(manifest))
-    if renderer.portraits is not None:
-        write_metadata(
-            out,
-            (
-                {
-                    FILE_NAME: image_name(i),
-                    **portrait_columns(renderer.seed, i, renderer.portraits, renderer.digest.hex()),
-                }
-                for i in indices
-            ),
-        )
-    return WrittenImages(
-        count=count,
-        first=first,
-        manifest_digest=hashlib.sha256(manifest).digest(),
-        images_per_second=count / max(time.monotonic() - started, 1e-9),
-    )

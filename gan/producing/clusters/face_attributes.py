@@ -4,8 +4,11 @@ The probe also estimates the skin's colour and the direction of the light. Both 
 are neither formed nor described by them.
 """
 
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import ClassVar, Final, Self
 
 import numpy as np
 
@@ -40,20 +43,18 @@ FACTORS: Final[Floats] = (_ONE - _ZERO) * np.array(list(WEIGHTS.values()), dtype
 """What each column is multiplied by before distances are taken: its weight, divided by its usual spread."""
 
 
+@dataclass(frozen=True, slots=True)
 class FaceFeatures:
-    """Describes each image by the attributes of its main face.
+    """Describes each image by the attributes of its main face. The framing `DETECT` needs the detector."""
 
-    Args:
-        framing: where the faces are in their images.
-        detector: YuNet's file, for the framing `DETECT`. By default it is downloaded once.
-    """
+    space: ClassVar[str] = "pca-of-face-attributes-1"
+    framing: FaceFraming
+    detector: Callable[[Floats], Floats] | None = field(default=None, compare=False)
 
-    space = "pca-of-face-attributes-1"
-
-    def __init__(self, framing: FaceFraming, detector: Path | None = None) -> None:
-        self.framing = framing
-        self._probe = OnnxNetwork(read_model_file(SHIPPED_MODEL / PROBE_FILE))
-        self._detector = open_detector(detector).network if framing is FaceFraming.DETECT else None
+    @classmethod
+    def open(cls, framing: FaceFraming, detector: Path | None = None) -> Self:
+        """Load YuNet from the file `detector` if the framing needs it. By default it is downloaded once."""
+        return cls(framing, open_detector(detector).network if framing is FaceFraming.DETECT else None)
 
     def __call__(self, images: Pixels) -> Floats:
         """Return the attributes (N, 6) of images (N, H, W, 3). The row of an image without a face is NaN."""
@@ -61,11 +62,16 @@ class FaceFeatures:
         for row, image in zip(rows, images, strict=True):
             if (placement := self._locate(image)) is not None:
                 face = placement.padded(MARGIN).cut(image, PADDED_SIDE)[FACE]
-                row[:] = read_estimates(self._probe(faces=to_planes(face[None])))[0, _PROBE_COLUMNS]
+                row[:] = read_estimates(_probe()(faces=to_planes(face[None])))[0, _PROBE_COLUMNS]
         return rows
 
     def _locate(self, image: Pixels) -> Placement | None:
-        if self._detector is None:
+        if self.detector is None:
             return fixed_placement(self.framing, image)
-        face = find_main_face(image, self._detector)
+        face = find_main_face(image, self.detector)
         return None if face is None else face.placement()
+
+
+@cache
+def _probe() -> OnnxNetwork:
+    return OnnxNetwork(read_model_file(SHIPPED_MODEL / PROBE_FILE))

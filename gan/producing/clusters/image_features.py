@@ -80,5 +80,5 @@ def open_features(options: FeatureOptions, *, sample: Sequence[Pixels] | Pixels)
         ConfigError: the faces are not aligned, and the detector cannot be loaded.
     """
     if options.by is ClusterBy.FACE:
-        return FaceFeatures(options.framing or recognise_framing(sample), options.detector)
+        return FaceFeatures.open(options.framing or recognise_framing(sample), options.detector)
     return PixelFeatures(space=THUMBNAIL_SPACE if is_large(sample[0]) else PIXEL_SPACE)

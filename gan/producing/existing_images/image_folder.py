@@ -177,7 +177,7 @@ class FolderReader:
     def __init__(self, folder: ImageFolder, *, micro_batch: int) -> None:
         self.facts: Mapping[str, str] = {}
         self._folder = folder
-        self._micro_batch = micro_batch
+        self.micro_batch = micro_batch
         self._has_warned = False
 
     def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
@@ -187,7 +187,7 @@ class FolderReader:
             DatasetError: an image cannot be decoded or has another size, its metadata states another origin, or
                 the folder has changed.
         """
-        folder, size = self._folder, self._micro_batch
+        folder, size = self._folder, self.micro_batch
         files = islice(filter(_is_image, list_files(folder.path, IngestStatistics())), blocks[0] * size, None)
         for block in blocks:
             names = folder.names[block * size : (block + 1) * size]

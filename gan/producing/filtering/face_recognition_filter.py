@@ -22,11 +22,11 @@ from facechain.gan.models.face_embedding import (
     FaceEmbedding,
     Framing,
 )
-from facechain.gan.models.generators.image_workers import open_workers
+from facechain.gan.producing.workers import workers_that_fit
 from facechain.gan.real_faces.aligned_crops import is_aligned
 from facechain.gan.real_faces.datasets import FaceSet, Pixels
 from facechain.gan.real_faces.face_framing import FaceFraming, recognise_framing
-from facechain.system.workers.worker_calls import THREAD_NAME
+from facechain.system.workers.worker_calls import THREAD_NAME, map_in_threads
 
 from .release_filter import Floats, ReferenceFilter
 
@@ -57,8 +57,10 @@ class FaceEmbedder:
         if is_one_of_many or len(images) <= IMAGES_AT_ONCE:
             return self._embed_on_one_core(images)
         parts = (images[start : start + IMAGES_AT_ONCE] for start in range(0, len(images), IMAGES_AT_ONCE))
-        with open_workers(SIDE * SIDE) as calls:
-            return np.concatenate(list(calls.map(self._embed_on_one_core, parts, here=True)))
+        threads = workers_that_fit(SIDE * SIDE)
+        return np.concatenate(
+            list(map_in_threads(self._embed_on_one_core, parts, threads=threads, queued=threads))
+        )
 
     def _embed_on_one_core(self, images: Pixels) -> Floats:
         torch.get_num_threads()  # PyTorch sets up each thread at its first call, which would undo the limit

@@ -15,6 +15,7 @@ from facechain.gan.models.generators.regenerate_image import RegisteredImage, re
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
 from facechain.media.watermark.interface import BuiltInWatermarks, embed_in
 from facechain.media.watermark.registration_code import watermark_code
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output, report
 from support.forms import FORMS
 from support.onnx_generators import write_generator
@@ -27,7 +28,7 @@ OWN = ("--regenerate", "--generator", "own.onnx")
 def produce(image_node, tmp_path, monkeypatch, capsys):
     """Return a function that publishes three images from a machine that rounds differently, and returns their link."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     write_generator(Path("own.onnx"))
     render = Renderer.render_micro_batch
 

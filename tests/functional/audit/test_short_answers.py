@@ -13,6 +13,7 @@ from facechain.cli.main import run
 from facechain.cli.output_formatting.answer import ONLY_A_CLAIM
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from support.chain import SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output
 from support.submitting import images, produced, serve, submit
 
@@ -89,7 +90,7 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     ],
 )
 def test_other_ways_to_produce(answer, monkeypatch, options, start, part):
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     answer(f"produce --variety low --count 2 --out out --key sam {options}", 12, start, TERMS, part)
 
 

@@ -14,6 +14,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.fetched_texts import FolderWriter
 from facechain.node.proofs.related_statements import MEASUREMENTS_EACH
+from support.cluster_charts import skip_cluster_files
 from support.commands import output
 from support.portrait_batches import checkpoint, photograph, put, register
 
@@ -23,7 +24,7 @@ FACES, PROOF = Path("faces"), Path("faces/batch.fcproof")
 @pytest.fixture(autouse=True)
 def _in_a_folder(image_node, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
 
 
 def fetch(batch, folder=FACES):

@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from facechain.node.wire.limits import MAX_FILE_BYTES
+from support.cluster_charts import skip_cluster_files
 from support.commands import output
 from support.deadline import wait_until
 from support.folder_trees import image, read_tree, write_tree
@@ -67,7 +68,7 @@ def publish_every_kind(capsys, lab):
 def test_every_kind_of_set_outlives_the_lab(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("FACECHAIN_API", raising=False)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     output(capsys, *INIT.split())
     genesis = Path(shutil.copy("lab/genesis.json", tmp_path))
 

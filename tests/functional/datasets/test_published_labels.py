@@ -221,7 +221,7 @@ def test_option_is_off_by_default_and_refused_for_a_private_batch(produced, caps
 
 def test_labels_beyond_the_limit_are_refused_before_the_images_are_read(produced, capsys, monkeypatch):
     monkeypatch.setattr("facechain.media.dataset.published_labels.FILE_BYTES_MAX", 100)
-    monkeypatch.setattr("facechain.gan.producing.produce.BatchJob._select", None)
+    monkeypatch.setattr("facechain.gan.producing.selection.Selection.choose", None)
     assert produce(produced, "large", "--publish-labels") != 0
     assert "the limit is 100" in capsys.readouterr().err
 

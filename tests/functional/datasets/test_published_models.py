@@ -30,6 +30,7 @@ from facechain.gan.producing.only_copy import BatchContents
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.published_model import PublishedModel
 from support.chain import PRODUCER, SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import output
 from support.folder_trees import download_zip
 from support.live_folders import paths_in
@@ -47,7 +48,7 @@ OWN = f"{PRODUCE} --generator own.onnx"
 def said(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command line, and returns its messages followed by its result."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
     write_generator(Path("own.onnx"))
 
@@ -297,7 +298,7 @@ def test_earlier_run_and_card_without_the_inherited_credit_stay_valid(said, monk
 
     write_records("lab", {"start_sha256": PORTRAITS_GENERATOR})
     with monkeypatch.context() as patch:
-        patch.setattr("facechain.gan.producing.produce.write_clustering", stop)
+        patch.setattr("facechain.gan.producing.batch_records.write_clustering", stop)
         said(f"{OWN} --out batch", 130)
     (path,) = Path().glob("*batch*/run.json")
     saved = json.loads(path.read_text())

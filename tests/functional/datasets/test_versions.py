@@ -21,6 +21,7 @@ from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance import prune
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output, report
 from support.portrait_batches import checkpoint, put
 from support.statements import revoke, rotation
@@ -352,7 +353,7 @@ def test_pruned_batch_is_guarded_by_its_waiting_version(publish, image_node, cap
 
 
 def test_produced_folder_remembers_its_predecessor(publish, image_node, capsys, monkeypatch):
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     first = publish(faces(1), "One")
     making = ("produce", "--count", "2", "--cluster-by", "pixels", "--key", "sam", "--title", "Two")
     assert failure(capsys, *making, "--replaces", first["link"], "--batches", "2")[0] == 3

@@ -18,6 +18,7 @@ from facechain.client.witnessing import witness
 from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.api.base.node_interface import PeerInfo
 from facechain.system.data_dir import DataDir
+from support.cluster_charts import skip_cluster_files
 from support.deadline import wait_until
 from support.governance import ALICE, BOB, LAB, governance
 from support.submitting import images
@@ -107,7 +108,7 @@ def test_wait_final_ends_when_a_stranger_can_verify(net, tmp_path, command):
 
 @pytest.mark.usefixtures("has_peers")
 def test_private_portraits_with_wait_final_leave_a_line_for_dropped_images(net, monkeypatch):
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     with witnessing(net, ALICE, depth=0), witnessing(net, BOB, depth=0):
         code, text = net.run("produce --private --title T --variety low --count 2 --key lab --wait final")
     assert (code, "final: proofs" in text, len(text.splitlines()) <= 11) == (0, True, True), text

@@ -26,6 +26,7 @@ from facechain.node import http_server
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.handlers import attachments
+from support.cluster_charts import skip_cluster_files
 from support.commands import output
 from support.onnx_generators import write_portraits
 from support.submitting import submit
@@ -196,9 +197,7 @@ def world(image_node, data_dir, tmp_path, monkeypatch, capsys):
     # A tiny generator stands for the built-in one, whose images alone anybody can regenerate.
     built_in = write_portraits(Path("portraits.onnx")).read_bytes()
     monkeypatch.setattr(only_copy, "is_provable", {hashlib.sha256(built_in).hexdigest()}.__contains__)
-    monkeypatch.setattr(
-        "facechain.gan.producing.produce.write_clustering", lambda *_: None
-    )  # charts take a second
+    skip_cluster_files(monkeypatch)
     output(capsys, "certificate", "new", "Lab")
     world = World(image_node, data_dir)
     monkeypatch.setattr(rounds, "ProducerNode", partial(rounds.ProducerNode, sleep=world.pause))

@@ -13,6 +13,7 @@ from facechain.client import DisclosureRefusedError, NodeClient
 from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE
 from facechain.media.built_in_generators import GENERATORS, PORTRAITS
 from support.chain import SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import joined
 from support.faces import made_faces, write_folder
 from support.folder_trees import image, read_tree, write_tree, zipped
@@ -32,7 +33,7 @@ WAYS = (
 @pytest.fixture
 def said(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
     monkeypatch.setattr("facechain.gan.measuring.metrics.evaluate.measure_speed", lambda *_: ())
     write_folder(made_faces(people=40, per_person=1), Path("faces"))

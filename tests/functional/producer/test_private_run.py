@@ -16,6 +16,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.provenance_records import make_details, read_stages, write_stages
 from facechain.gan.measuring.metrics.merge_evaluations import evaluation_folder
 from facechain.gan.real_faces.datasets import open_dataset
+from support.cluster_charts import skip_cluster_files
 from support.faces import made_faces, write_folder
 from support.folder_trees import zipped
 from support.portrait_batches import checkpoint
@@ -30,7 +31,7 @@ SECRET = ("run/secret/", "run/operator-only/", "faces/")
 def said(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command line among 240 faces, and returns all that it printed."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
     monkeypatch.setattr("facechain.gan.measuring.metrics.evaluate.measure_speed", lambda *_: ())
     write_folder(made_faces(people=120, per_person=2), Path("faces"))

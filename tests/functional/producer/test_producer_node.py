@@ -29,6 +29,7 @@ from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpa
 from facechain.node.keys.keystore import Keystore
 from facechain.system.data_dir import DataDir
 from support.chain import ADMIN, STRANGER, SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output
 from support.onnx_generators import write_portraits
 from support.portrait_batches import put
@@ -55,9 +56,7 @@ class Clock:
 def clock(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
     write_portraits(Path("p.onnx"))
-    monkeypatch.setattr(
-        "facechain.gan.producing.produce.write_clustering", lambda *_: None
-    )  # charts take a second
+    skip_cluster_files(monkeypatch)
     clock = Clock()
     timed = partial(rounds.ProducerNode, sleep=clock.sleep, clock=lambda: sum(clock.pauses))
     monkeypatch.setattr(rounds, "ProducerNode", timed)
@@ -163,7 +162,7 @@ def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, 
 def test_failed_tries_leave_no_marked_images_in_the_store(produce, clock, data_dir, capsys):
     output(capsys, "certificate", "new", "Lab")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("facechain.gan.producing.produce.write_records", disk_full)
+        patch.setattr("facechain.gan.producing.batch_records.write_records", disk_full)
         clock.actions = [patch.undo]
         assert len(produce("--batches", "1", "--mark")[0]) == len(clock.pauses) == 1
     assert sorted(path.name for path in data_dir.glob("images/*/*")) == written()

@@ -9,6 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
+from support.cluster_charts import skip_cluster_files
 from support.commands import joined
 from support.framed_faces import crops, wide_frame, write_faces
 
@@ -23,7 +24,7 @@ PRODUCE = (
 
 def test_it_is_refused_unless_disclosed_and_readers_are_told(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     write_faces(Path("set"), crops()[:4])
     write_faces(Path("real"), map(wide_frame, crops()))
     assert run(f"{PRODUCE} --yes".split()) == 5

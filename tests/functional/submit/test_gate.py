@@ -24,6 +24,7 @@ from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.system.data_dir import DataDir
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
+from support.cluster_charts import skip_cluster_files
 from support.commands import output
 from support.folder_trees import image, write_tree
 from support.marking import signer_files
@@ -39,7 +40,7 @@ FILE = Path("ours/1.png")
 def lab(data_dir, tmp_path, monkeypatch):
     """A node that holds images, and registers uploads for the token `lab.uploader`."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     tokens, registrar = Tokens(data_dir / "tokens"), partial(register, data_dir=DataDir(root=data_dir))
     with ApiThread(make_genesis(), objects=tmp_path / "objects", tokens=tokens, register=registrar) as node:
         node.node.blocks_after_submit = 1

@@ -9,6 +9,7 @@ from facechain.cli.main import run
 from facechain.client import NodeClient, RefusedError
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER, SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output
 from support.folder_trees import image, write_tree
 
@@ -99,7 +100,7 @@ def test_version_of_an_unknown_batch_is_not_saved_without_a_node(first, capsys, 
 
 
 def test_produced_version_inherits_and_stays_private(capsys, monkeypatch):
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     write_tree("ours", {"0.png": image(0)})
     first = output(capsys, *PLAIN, *STATED, "--private")["batch"]
     write_tree("more", {f"{number}.png": image(30 + number) for number in range(2)})

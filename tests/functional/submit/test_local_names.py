@@ -12,7 +12,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
-from facechain.gan.producing.produce import _shareable
+from facechain.gan.producing.batch_records import _shareable
 from facechain.media.dataset.local_names import NAME_KIND, NEUTRAL_NAME
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, SUBMITTER

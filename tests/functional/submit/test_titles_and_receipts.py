@@ -13,6 +13,7 @@ from facechain.cli.main import run
 from facechain.client import NodeClient, UsageError
 from facechain.media.dataset.title import safe_title
 from support.chain import SUBMITTER
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output
 from support.submitting import images, submit
 
@@ -22,7 +23,7 @@ PRODUCE = ("produce", "--count", "2", "--cluster-by", "pixels", "--out", "out", 
 @pytest.fixture(autouse=True)
 def _in_a_folder(tmp_path, monkeypatch, image_node):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
 
 
 @pytest.fixture

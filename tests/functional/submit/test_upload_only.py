@@ -13,6 +13,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER
+from support.cluster_charts import skip_cluster_files
 from support.commands import failure, output
 from support.folder_trees import download_zip, image, read_tree, write_tree, zipped
 from support.live_folders import contents_in
@@ -120,7 +121,7 @@ def test_images_in_inner_archives_and_a_single_image(capsys, upload):
 
 
 def test_labels_and_model_return_and_a_copy_without_the_model_is_incomplete(capsys, upload, monkeypatch):
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     write_generator(Path("own.onnx"))
     options = (
         "--generator",

@@ -12,6 +12,7 @@ from facechain.cli.errors import report
 from facechain.cli.main import run
 from facechain.gan.base import device
 from facechain.system import gpus
+from support.cluster_charts import skip_cluster_files
 from support.onnx_generators import write_generator
 from support.pretend_onnx_cuda import pretend_onnx_cuda
 
@@ -33,7 +34,7 @@ ONNX_TROUBLES = {
 @pytest.fixture(autouse=True)
 def _generator(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     write_generator(tmp_path / "g.onnx")
 
 

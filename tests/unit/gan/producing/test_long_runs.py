@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.gan.producing.engine import LocalEngine
+from facechain.gan.producing import stages
 from facechain.gan.producing.unfinished_run import LOG_FILE, PIXELS_FILE, RUN_FILE, open_run
 from support.cluster_charts import skip_charts
 from support.commands import joined, output
@@ -25,8 +25,8 @@ STOPPED = Path(".batch.unfinished")
 KILLED_WHILE_WRITING = """
 import os, signal, sys
 from facechain.cli.main import run
-from facechain.gan.producing.engine import LocalEngine
-LocalEngine.encode = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
+from facechain.gan.producing import stages
+stages.encode_png = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
 run(sys.argv[1:])
 """
 
@@ -37,12 +37,14 @@ def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
     skip_charts(monkeypatch)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
     write_portraits(Path("p.onnx"), side=16)
+    # The filter then reads no micro-batch ahead, so those before a stop are saved.
+    monkeypatch.setattr("facechain.gan.producing.stages._recognizers", lambda _: None)
 
 
 @pytest.fixture
 def engine(monkeypatch):
     """Lists the micro-batches that are generated, and presses Ctrl-C before a chosen one."""
-    candidates = LocalEngine.candidates
+    generate = stages.generate
 
     class Watch:
         def __init__(self):
@@ -53,15 +55,15 @@ def engine(monkeypatch):
             assert run([*COMMAND, *options]) == 130
             self.generated, self.stop = [], None
 
-    def watched(self, blocks):
-        for rendered in candidates(self, blocks):
-            if rendered.block == watch.stop:
+    def watched(source, blocks):
+        for block, chunk in zip(blocks, generate(source, blocks), strict=True):
+            if block == watch.stop:
                 raise KeyboardInterrupt
-            watch.generated.append(rendered.block)
-            yield rendered
+            watch.generated.append(block)
+            yield chunk
 
     watch = Watch()
-    monkeypatch.setattr(LocalEngine, "candidates", watched)
+    monkeypatch.setattr(stages, "generate", watched)
     return watch
 
 

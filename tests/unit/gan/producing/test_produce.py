@@ -8,10 +8,11 @@ import pytest
 from PIL import Image
 
 from facechain.client.batch.batch_reader import read_batch
+from facechain.consensus.audit.privacy_claims import FilterReference
 from facechain.consensus.image_records import Records
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import BatchFolderError, CheckpointError, ConfigError, FilterError
-from facechain.gan.models.checkpoints import LoadedGenerator, load_generator, save_generator
+from facechain.gan.models.checkpoints import load_generator, save_generator
 from facechain.gan.models.config import hash_of_parts
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import (
@@ -22,14 +23,13 @@ from facechain.gan.models.generators.load_generator import (
 from facechain.gan.models.generators.regenerate_image import RegisteredImage, regenerate
 from facechain.gan.models.networks import make_generator
 from facechain.gan.models.presets import TINY
+from facechain.gan.producing.batch_records import ProducedBatch
 from facechain.gan.producing.clusters.clustering import ClusteringOptions, SmallClusters
-from facechain.gan.producing.engine import LocalEngine
 from facechain.gan.producing.filtering.release_filter import FilterDecision
 from facechain.gan.producing.imagestore import ImageStore
-from facechain.gan.producing.produce import ProducedBatch, produce
-from facechain.gan.producing.provenance import ProduceOptions
-from facechain.gan.producing.selection import select_images
+from facechain.gan.producing.options import BatchOptions
 from facechain.gan.real_faces.datasets import Pixels
+from facechain.gan.real_faces.training_files import Coverage
 from facechain.media.errors import MarkError
 from facechain.media.marks.mark_summary import read_marks
 from facechain.media.pixels.perceptual_hashing import perceptual_hash
@@ -39,6 +39,7 @@ from facechain.media.watermark.embedding_v1 import embed_v1
 from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
 from facechain.media.watermark.reading import read_whole
 from facechain.media.watermark.registration_code import watermark_code
+from support.batch_folders import make_batch
 from support.marking import marker
 
 SEED = b"\x05" * 32
@@ -47,7 +48,8 @@ SEED = b"\x05" * 32
 class DarkFilter:
     """Rejects images that are brighter than a level; a real rule, simple enough to predict."""
 
-    name = "dark"
+    name, reference_digest, held_sets = "dark", None, frozenset()
+    framing_warning, coverage = None, Coverage(reference=FilterReference.OTHER)
 
     def __init__(self, level: float) -> None:
         self.level = level
@@ -59,7 +61,7 @@ class DarkFilter:
         return {"level": self.level}
 
 
-def options(**changes: object) -> ProduceOptions:
+def options(**changes: object) -> BatchOptions:
     fields: dict[str, object] = {
         "count": 30,
         "seed": SEED,
@@ -67,26 +69,12 @@ def options(**changes: object) -> ProduceOptions:
         "clustering": ClusteringOptions(clusters=6, components=8),
         "duplicate_rms": 0.0,
     }
-    return ProduceOptions(**(fields | changes))  # type: ignore[arg-type]
+    return BatchOptions(**(fields | changes))  # type: ignore[arg-type]
 
 
 def make(run_folder: Path, out: Path, cpu: Device, **changes: object) -> ProducedBatch:
-    loaded, stages = open_generator(run_folder)
-    release = changes.pop("release_filter", None)
-    store = changes.pop("store", None)
-    mark = changes.pop("mark", None)
-    watermarks = changes.pop("watermarks", None)
-    return produce(
-        out,
-        loaded=loaded,
-        model_stages=stages,
-        options=options(**changes),
-        device=cpu,
-        release_filter=release,  # type: ignore[arg-type]
-        store=store,  # type: ignore[arg-type]
-        mark=mark,  # type: ignore[arg-type]
-        watermarks=watermarks,
-    )
+    parts = {name: changes.pop(name, None) for name in ("release_filter", "store", "mark")}
+    return make_batch(out, run_folder, options(**changes), **parts)
 
 
 def test_batch_folder_agrees_with_its_images(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
@@ -142,17 +130,12 @@ def test_filtered_images_leave_before_anything_else(run_folder: Path, cpu: Devic
     assert told["stages"][-1]["inputs"] == ["filter"]
 
 
-def test_a_filter_that_rejects_everything_ends_the_run(loaded: LoadedGenerator, cpu: Device) -> None:
-    renderer = Renderer(loaded, seed=SEED, device=cpu, micro_batch=8)
+def test_a_filter_that_rejects_everything_ends_the_run(run_folder, cpu, tmp_path):
     with pytest.raises(FilterError, match="memorised"):
-        select_images(
-            LocalEngine(renderer, release_filter=DarkFilter(-1.0), store=None),
-            count=4,
-            micro_batch=renderer.micro_batch,
-        )
+        make(run_folder, tmp_path / "batch", cpu, count=6, release_filter=DarkFilter(-1.0))
 
 
-def test_duplicates_are_replaced_by_further_images(loaded: LoadedGenerator, cpu: Device) -> None:
+def test_duplicates_are_replaced_by_further_images(loaded, run_folder, cpu, tmp_path):
     renderer = Renderer(loaded, seed=SEED, device=cpu, micro_batch=8)
     images = renderer.render_micro_batch(0)
     closest = min(
@@ -160,15 +143,10 @@ def test_duplicates_are_replaced_by_further_images(loaded: LoadedGenerator, cpu:
         for a in range(8)
         for b in range(a)
     )
-    found = select_images(
-        LocalEngine(renderer, release_filter=None, store=None),
-        count=8,
-        micro_batch=renderer.micro_batch,
-        duplicate_rms=closest + 0.01,
-    )
-    assert found.duplicates >= 1
-    assert len(set(found.indices)) == 8
-    assert found.indices[-1] >= 8
+    batch = make(run_folder, tmp_path / "batch", cpu, count=8, duplicate_rms=closest + 0.01)
+    assert batch.duplicates >= 1
+    assert len(set(batch.images)) == 8
+    assert int(batch.images[-1].stem) >= 8
 
 
 def test_same_seed_same_folder(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
@@ -249,12 +227,14 @@ def test_watermarks_lead_to_the_records(cpu, tmp_path):
     )
     file = tmp_path / "large.safetensors"
     save_generator(file, make_generator(config.generator), config, images_seen=0)
-    batch = produce(
+    clustering = ClusteringOptions(clusters=1, components=1)
+    batch = make(
+        file,
         tmp_path / "batch",
-        loaded=load_generator(file),
-        model_stages=(),
-        options=options(count=2, clustering=ClusteringOptions(clusters=1, components=1), micro_batch=2),
-        device=cpu,
+        cpu,
+        count=2,
+        clustering=clustering,
+        micro_batch=2,
         watermarks=BUILT_IN_WATERMARKS,
     )
     assert batch.without_watermark == 0

@@ -1,6 +1,7 @@
 """`produce` with each source and a release filter that rejects something, in one process and on Ray's engine."""
 
 import json
+import shutil
 import stat
 import sys
 from dataclasses import replace
@@ -12,17 +13,15 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.gan.base.errors import ImageStoreError
 from facechain.gan.models.generators.generation import Renderer
-from facechain.gan.models.generators.load_generator import BUILT_IN, file_digest
+from facechain.gan.models.generators.load_generator import BUILT_IN
 from facechain.gan.models.generators.training_framing import CROP_KEY
-from facechain.gan.producing import description
+from facechain.gan.producing import ray_workers
 from facechain.gan.producing.existing_images.image_folder import open_image_folder
-from facechain.gan.producing.imagestore import ImageStore
 from facechain.gan.producing.source import BatchSource
 from facechain.media.portraits.codes import SCENE
 from support.cluster_charts import skip_charts
-from support.commands import output
+from support.commands import joined, output
 from support.faces import made_faces, write_folder
 from support.onnx_generators import write_generator, write_portraits
 from support.pretended_ray import PretendedRay
@@ -125,9 +124,18 @@ def test_a_worker_with_other_reference_faces_refuses(monkeypatch, capsys):
     assert "reference faces on one of the Ray workers" in capsys.readouterr().err
 
 
-def test_a_worker_takes_a_built_in_generator_from_its_own_installation():
-    own = BUILT_IN["portraits"]
-    assert description.open_same_generator(Path("elsewhere/generator.onnx"), file_digest(own)).path == own
+def test_a_worker_with_another_generator_refuses(monkeypatch, capsys):
+    monkeypatch.setitem(
+        sys.modules, "ray", PretendedRay(CPU=2, on_init=lambda: write_generator(Path("g.onnx"), seed=1))
+    )
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--out", "ray"]) == 3
+    assert "different on one of the Ray workers" in joined(capsys.readouterr().err)
+
+
+def test_a_worker_takes_a_built_in_generator_from_its_own_installation(monkeypatch, capsys):
+    copy = Path(shutil.copy(BUILT_IN["portraits"], "copy.onnx"))
+    monkeypatch.setitem(sys.modules, "ray", PretendedRay(CPU=2, on_init=copy.unlink))
+    assert output(capsys, *BATCH, "--generator", "copy.onnx", *RAY, "--out", "ray")["images"] == 12
 
 
 @pytest.mark.parametrize(
@@ -142,9 +150,12 @@ def test_a_worker_takes_a_built_in_generator_from_its_own_installation():
 def test_the_number_of_tasks_follows_the_cluster(cluster, options, tasks, monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, "ray", ray := PretendedRay(**cluster))
     monkeypatch.setattr(
-        description, "Renderer", lambda loaded, **given: Renderer(loaded, **given | {"device": "cpu"})
+        ray_workers, "Renderer", lambda loaded, **given: Renderer(loaded, **given | {"device": "cpu"})
     )
-    output(capsys, *BATCH, "--generator", "g.onnx", "--micro-batch", "1", *RAY, *options, "--out", "ray")
+    batch = output(
+        capsys, *BATCH, "--generator", "g.onnx", "--micro-batch", "1", *RAY, *options, "--out", "ray"
+    )
+    assert batch["device"] == "cpu", "the records name what the workers computed with"
     assert ray.most_tasks == tasks
 
 
@@ -153,43 +164,14 @@ def test_a_cluster_that_gets_no_gpu_is_refused(capsys):
     assert "error: the Ray cluster has no GPU" in capsys.readouterr().err
 
 
-def test_a_ray_worker_hands_its_images_to_the_store_together(monkeypatch):
-    calls = []
-    monkeypatch.setattr(
-        "facechain.gan.producing.imagestore.ImageStore.put_all", lambda _, files: calls.append(len(files))
-    )
-    options = ("--count", "4", "--workers", "1", "--out", "ray")
-    assert run([*BATCH, "--generator", "g.onnx", *RAY, *options]) == 0
-    assert calls == [4]
-
-
-def test_a_ray_worker_closes_its_private_copies_to_other_users():
+def test_private_copies_are_closed_to_other_users():
     assert run([*BATCH, "--generator", "g.onnx", *RAY, "--private", "--store", "store", "--out", "ray"]) == 0
     assert {copy.stat().st_mode & stat.S_IRWXO for copy in Path("store").glob("*/*")} == {0}
 
 
-def test_a_worker_that_cannot_write_to_the_store_generates_nothing(monkeypatch, capsys):
-    def fail(store, _):
-        raise ImageStoreError(f"cannot write to the image store {store.url}")
-
-    monkeypatch.setattr(ImageStore, "put", fail)
-    monkeypatch.setattr(description, "Renderer", None)
-    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--store", "memory://faces", "--out", "ray"]) != 0
-    assert "on a Ray worker: cannot write to the image store memory://faces" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize("is_shared", [True, False])
-def test_only_a_store_that_workers_do_not_share_brings_a_warning(is_shared, monkeypatch, caplog):
-    monkeypatch.setitem(sys.modules, "ray", ray := PretendedRay(CPU=2))
-    get = ray.get
-
-    def on_another_disk(task):
-        for marker in Path("store").glob(".*.tmp"):
-            marker.unlink()
-        return get(task)
-
-    ray.get = get if is_shared else on_another_disk
-    options = ("--count", "4", "--micro-batch", "1", "--store", "store", "--out", "ray")
-    assert run([*BATCH, "--generator", "g.onnx", *RAY, *options]) == 0
-    assert caplog.text.count("does not share the image store") == (0 if is_shared else 1)
-    assert sum(path.is_file() for path in Path("store").rglob("*")) == 4
+def test_the_cluster_encodes_while_it_generates(monkeypatch, capsys):
+    monkeypatch.setitem(sys.modules, "ray", ray := PretendedRay(CPU=1))
+    monkeypatch.setattr("facechain.gan.producing.workers.CHUNK_PIXELS", 1)
+    output(capsys, *BATCH, "--generator", "g.onnx", "--micro-batch", "1", *RAY, "--out", "ray")
+    assert sorted(ray.started) == ["_apply"] * 12 + ["_draw"] * 12
+    assert "_apply" in ray.started[:12]

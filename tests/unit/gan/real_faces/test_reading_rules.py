@@ -9,20 +9,19 @@ import pytest
 
 from facechain.gan.base.errors import DatasetError
 from facechain.gan.models.generators.load_generator import (
-    open_any_generator,
     open_generator,
     rules_of_generator,
 )
 from facechain.gan.models.presets import TINY
 from facechain.gan.producing.filtering.build_release_filter import ReferenceFaces
-from facechain.gan.producing.producer_setup import ProducerSetup
-from facechain.gan.producing.provenance import ProduceOptions
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
+from facechain.gan.producing.producer import open_producer
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.producing.unfinished_run import open_run
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.gan.real_faces.reading_rules import LATEST_RULES, ReadingRules, rules_to_train
 from facechain.gan.training.train_generator import TrainingRun
-from facechain.media.dataset.seed_store import SeedStore
+from facechain.system.data_dir import DataDir
 from support.expressions import unpacked, zipped
 from support.faces import made_faces, png
 
@@ -139,16 +138,16 @@ def test_a_run_keeps_its_files_and_people_when_it_resumes_and_for_its_filter(tmp
 @pytest.mark.slow
 def test_a_stopped_batch_keeps_the_rules_of_its_reference(tmp_path):
     data, out = unpacked(IMAGES | {"@Recycle/old.png": DELETED}, tmp_path / "data"), tmp_path / "batch"
-    source = BatchSource.of_generator(*open_any_generator("celeba-32"))
-    reference = source.reference_faces(data, kind="pixels", false_match_rate=1e-4, holdout_share=0.3)
-    options, seeds = ProduceOptions(count=100, seed=bytes(32)), SeedStore(folder=tmp_path / "seeds")
-    setup = ProducerSetup(source=source, options=options, seeds=seeds, reference=reference)
-    assert setup.describe(out).reference.rules is LATEST_RULES
-    began = replace(setup.describe(out), reference=replace(reference, rules=ReadingRules.FIRST))
+    options = BatchOptions(generator="celeba-32", count=100, seed=bytes(32), reference=data)
+    settings = ProducerSettings(data_dir=DataDir(root=tmp_path / "home"))
+    with open_producer(options, settings, out) as producer:
+        assert producer.reference.rules is LATEST_RULES
+        began = producer.with_reference(replace(producer.reference, rules=ReadingRules.FIRST)).description
     with pytest.raises(KeyboardInterrupt), open_run(out) as stopped:
-        stopped.begin(began, is_seed_drawn=False)
+        stopped.begin(began, options.seed, is_seed_drawn=False)
         raise KeyboardInterrupt
-    assert setup.describe(out).reference.rules is ReadingRules.FIRST
+    with open_producer(options, settings, out) as producer:
+        assert producer.reference.rules is ReadingRules.FIRST
 
 
 def test_rules_of_a_later_release_are_refused(tmp_path):

@@ -13,9 +13,9 @@ from facechain.cli.main import run
 from facechain.cli.production.expression import PRESETS, expression
 from facechain.gan.models.expression import config
 from facechain.gan.models.expression.classes import CLASSES
-from facechain.gan.producing.folder import BatchFacts, encode_images
+from facechain.gan.producing.folder import BatchFacts
 from facechain.gan.research.expression.training_run import DEFAULT_CHECKPOINT_IMAGES
-from support.batch_folders import write_batch_folder
+from support.batch_folders import encode_images, write_batch_folder
 from support.commands import joined
 from support.deadline import wait_until
 from support.expressions import expression_files, grey_png, made_expression, table, unpacked, zipped

@@ -11,8 +11,10 @@ from facechain.consensus.latent_vectors import latent_integers
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.models.checkpoints import LoadedGenerator
-from facechain.gan.models.generators.generation import Renderer, write_images
+from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.latents import derive_seed, latent_batch, parse_seed
+from facechain.gan.producing.generate_folder import generate_folder
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_encoding import encode_png
 
@@ -21,16 +23,20 @@ SCRIPT = """
 import gc
 import sys
 from pathlib import Path
-from facechain.gan.models.checkpoints import load_generator
-from facechain.gan.base.device import open_device
-from facechain.gan.models.generators.generation import Renderer, write_images
+from facechain.gan.producing.generate_folder import generate_folder
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
 import torch
 gc.freeze()  # saves a second at exit
 torch.set_num_threads(int(sys.argv[3]))
-renderer = Renderer(load_generator(Path(sys.argv[1])), seed=bytes(range(32)),
-                    device=open_device("cpu", bf16=False), micro_batch=16)
-write_images(renderer, Path(sys.argv[2]), count=20)
+options = BatchOptions(generator=sys.argv[1], seed=bytes(range(32)), micro_batch=16, count=20)
+generate_folder(options, ProducerSettings(device="cpu"), Path(sys.argv[2]))
 """
+
+
+def generate(loaded, out, **options):
+    generate_folder(
+        BatchOptions(generator=str(loaded.path), seed=SEED, **options), ProducerSettings(device="cpu"), out
+    )
 
 
 def test_vectorised_latents_are_the_protocols() -> None:
@@ -96,7 +102,7 @@ def test_two_processes_write_the_same_bytes(
     run_folder: Path, loaded: LoadedGenerator, cpu: Device, tmp_path: Path
 ) -> None:
     """The other one has two threads."""
-    write_images(Renderer(loaded, seed=SEED, device=cpu, micro_batch=16), tmp_path / "a", count=20)
+    generate(loaded, tmp_path / "a", micro_batch=16, count=20)
     subprocess.run(
         [sys.executable, "-c", SCRIPT, str(run_folder / "generator.safetensors"), str(tmp_path / "b"), "2"],
         check=True,
@@ -104,14 +110,14 @@ def test_two_processes_write_the_same_bytes(
         env={"PYTHONPATH": str(Path(__file__).parents[5] / ".layout"), "PATH": "/usr/bin:/bin"},
     )
     names = sorted(path.name for path in (tmp_path / "a").iterdir())
-    assert len(names) == 21
+    assert len(names) == 22
     for name in names:
         assert (tmp_path / "a" / name).read_bytes() == (tmp_path / "b" / name).read_bytes()
 
 
 def test_written_images_are_lossless_and_listed(loaded: LoadedGenerator, cpu: Device, tmp_path: Path) -> None:
     renderer = Renderer(loaded, seed=SEED, device=cpu, micro_batch=8)
-    write_images(renderer, tmp_path / "out", count=5, first=6)
+    generate(loaded, tmp_path / "out", micro_batch=8, count=5, first=6)
     files = sorted((tmp_path / "out").glob("*.png"))
     assert [file.name for file in files] == [f"{index:08d}.png" for index in range(6, 11)]
     for file, (_, pixels) in zip(files, renderer.render(range(6, 11)), strict=True):
@@ -120,4 +126,4 @@ def test_written_images_are_lossless_and_listed(loaded: LoadedGenerator, cpu: De
     manifest = json.loads((tmp_path / "out/manifest.json").read_text())
     assert [item["size"] for item in manifest["objects"]] == [file.stat().st_size for file in files]
     with pytest.raises(ConfigError, match="already contains images"):
-        write_images(renderer, tmp_path / "out", count=1)
+        generate(loaded, tmp_path / "out", micro_batch=8, count=1)

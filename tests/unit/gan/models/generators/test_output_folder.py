@@ -10,9 +10,9 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.gan import Portraits
 from facechain.gan.models.generators.copy_details import is_framed_as_portrait
-from facechain.gan.models.generators.generation import Renderer, write_images
-from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.models.latents import parse_seed
+from facechain.gan.producing.generate_folder import generate_folder
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
 from facechain.media.pixels.png_encoding import PngEncoding, encode_png
 from facechain.media.portraits.options import PortraitOptions
 from support.commands import failure, output
@@ -77,13 +77,14 @@ def test_the_terms_of_earlier_images_do_not_stay_beside_those_of_another_generat
 def test_a_stopped_extension_leaves_the_records_of_the_earlier_images(capsys):
     output(capsys, *COMMAND)
     before = files()
-    loaded, _ = open_any_generator("portraits")
-    renderer = Renderer(
-        loaded, seed=parse_seed("ci"), device="cpu", portraits=PortraitOptions(variety="studio")
-    )
-    stop_at_the_third = iter(range(2)).__next__
-    with pytest.raises(StopIteration):
-        write_images(renderer, Path("faces"), count=4, on_image=stop_at_the_third)
+    options = BatchOptions(seed=parse_seed("ci"), count=4, portraits=PortraitOptions(variety="studio"))
+
+    def stop_at_the_third(_step, done, _total):
+        if done == 3:
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        generate_folder(options, ProducerSettings(device="cpu"), Path("faces"), on_progress=stop_at_the_third)
     assert before.items() < files().items()
 
 

@@ -11,7 +11,7 @@ from torch.utils.data import DataLoader
 from facechain.cli.main import run
 from facechain.gan import Portraits
 from facechain.gan.base.errors import ConfigError
-from facechain.gan.real_faces.generated_duplicates import unique_images
+from facechain.gan.producing.duplicates import unique_images
 from facechain.media.portraits.options import ATTRIBUTES
 from support.portrait_light import face_levels
 

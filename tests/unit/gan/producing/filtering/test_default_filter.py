@@ -215,7 +215,7 @@ def test_a_round_that_began_unfiltered_starts_again_unless_the_gate_accepts_it(
     ]
     with monkeypatch.context() as patch:
         patch.setattr(BatchSource, "default_reference", lambda *_, **__: None)
-        patch.setattr("facechain.gan.producing.produce.write_clustering", stop)
+        patch.setattr("facechain.gan.producing.batch_records.write_clustering", stop)
         run([*command, *options])
     assert stopped_description(Path("rounds/batch-000001")).reference is None
     assert run([*command, *options]) == 0

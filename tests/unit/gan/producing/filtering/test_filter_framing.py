@@ -12,17 +12,18 @@ from facechain.gan.base.errors import FilterError
 from facechain.gan.measuring.metrics.evaluate import framing_warning
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.models.generators.training_framing import framed_as_in_training
+from facechain.gan.producing.batch_run import produce_batch
 from facechain.gan.producing.clusters.clustering import ClusteringOptions
 from facechain.gan.producing.existing_images.image_folder import open_image_folder
 from facechain.gan.producing.filtering.build_release_filter import FIRST_VERSION, ReferenceFaces
 from facechain.gan.producing.filtering.filter_framing import check_framing
-from facechain.gan.producing.producer_setup import ProducerSetup
-from facechain.gan.producing.provenance import ProduceOptions
+from facechain.gan.producing.options import BatchOptions
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.producing.unfinished_run import open_run, unfinished_folder
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.gan.real_faces.face_framing import framed_like_celeba_32
-from facechain.media.dataset.seed_store import SeedStore
+from support.batch_folders import make_batch, make_producer
+from support.cluster_charts import skip_cluster_files
 from support.framed_faces import (
     SMALL_REFERENCE,
     celeba_frame,
@@ -70,27 +71,22 @@ def test_only_frames_are_cut_and_at_any_scale(tmp_path):
         assert np.abs(cut.images.astype(int) - faces).mean() < 8, name
 
 
-@pytest.mark.parametrize("is_round", [False, True])
 def test_a_run_that_began_with_the_first_filter_keeps_it_and_records_its_doubt(
-    source, reference, tmp_path, monkeypatch, is_round
+    source, reference, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
-    options = ProduceOptions(count=4, seed=bytes(32), micro_batch=8, clustering=ClusteringOptions(clusters=1))
-    seeds, out = SeedStore(folder=tmp_path / "seeds"), tmp_path / "batch"
-    setup = ProducerSetup(source=source, options=options, seeds=seeds, reference=reference)
-    first = replace(reference, version=FIRST_VERSION)
-    began = replace(
-        setup.describe(out), reference=first, reference_digest=first.open_filter().reference_digest
-    )
+    skip_cluster_files(monkeypatch)
+    options = BatchOptions(count=4, seed=bytes(32), micro_batch=8, clustering=ClusteringOptions(clusters=1))
+    out, producer = tmp_path / "batch", make_producer(source, options, tmp_path / "data", reference=reference)
+    began = producer.with_reference(replace(reference, version=FIRST_VERSION)).with_filter().description
     with pytest.raises(KeyboardInterrupt), open_run(out) as stopped:
-        stopped.begin(began, is_seed_drawn=False)
+        stopped.begin(began, options.seed, is_seed_drawn=False)
         raise KeyboardInterrupt
     path = unfinished_folder(out) / "run.json"
     saved = json.loads(path.read_text())
     for added in ("version", "is_for_celeba_32"):
         del saved["description"]["reference"][added]
     path.write_text(json.dumps(saved))
-    with setup.open(setup.describe(tmp_path if is_round else out)) as producer, producer.batch(out) as batch:
+    with produce_batch(producer, out) as batch:
         assert batch.rejected < 100  # the current filter would reject all 224 faces of the reference
     stages = json.loads((out / "batch.json").read_text())["stages"]
     assert any(["comparison", "unreliable"] in stage["details"] for stage in stages)
@@ -102,18 +98,17 @@ def test_a_folder_that_an_older_filter_made_is_repaired(source, reference, tmp_p
         reference = replace(
             reference, path=write_faces(tmp_path / "real", surrounded(crops(), crops()[::-1, ::-1]))
         )
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     if version == 1:  # that version had no such check
         monkeypatch.setattr("facechain.gan.producing.producer.check_framing", lambda *_: None)
-    options = ProduceOptions(
+    options = BatchOptions(
         count=4, first=216, seed=bytes(32), micro_batch=8, clustering=ClusteringOptions(clusters=1)
     )
-    seeds, out = SeedStore(folder=tmp_path / "seeds"), tmp_path / "batch"
+    out = tmp_path / "batch"
 
     def produce(reference):
-        setup = ProducerSetup(source=source, options=options, seeds=seeds, reference=reference)
-        with setup.open(setup.describe(out)) as producer, producer.batch(out):
-            return {path: path.read_bytes() for path in (out / "images").iterdir()}
+        make_batch(out, source, options, reference=reference)
+        return {path: path.read_bytes() for path in (out / "images").iterdir()}
 
     made = produce(replace(reference, version=version))
     assert int(min(made).stem) < len(crops())  # a copy, which the current filter would reject
@@ -129,14 +124,13 @@ def test_a_repair_tries_an_older_filter_if_the_current_one_leaves_too_few_images
     for number, face in enumerate(crops()[:4]):
         Image.fromarray(face).save(images / f"{number}.png")
     folder = BatchSource.of_folder(open_image_folder(images), model=None)
-    options = ProduceOptions(count=4, seed=bytes(32), clustering=ClusteringOptions(clusters=1))
-    seeds, out = SeedStore(folder=tmp_path / "seeds"), tmp_path / "batch"
+    options = BatchOptions(count=4, seed=bytes(32), clustering=ClusteringOptions(clusters=1))
+    out = tmp_path / "batch"
 
     def produce(**version):
         faces = replace(reference, path=real, **version)
-        setup = ProducerSetup(source=folder, options=options, seeds=seeds, reference=faces)
-        with setup.open(setup.describe(out)) as producer, producer.batch(out):
-            return {path: path.read_bytes() for path in (out / "images").iterdir()}
+        make_batch(out, folder, options, reference=faces)
+        return {path: path.read_bytes() for path in (out / "images").iterdir()}
 
     with pytest.raises(FilterError):
         produce()

@@ -5,6 +5,8 @@ import pytest
 from PIL import Image
 
 from facechain.gan.base.errors import FilterError
+from facechain.gan.producing import duplicates
+from facechain.gan.producing.duplicates import unique_images
 from facechain.gan.producing.filtering.build_release_filter import reference_resolution
 from facechain.gan.producing.filtering.release_filter import (
     PixelEmbedder,
@@ -12,9 +14,7 @@ from facechain.gan.producing.filtering.release_filter import (
     ReleaseFilter,
     principal_directions,
 )
-from facechain.gan.real_faces import generated_duplicates
 from facechain.gan.real_faces.datasets import split_by_identity
-from facechain.gan.real_faces.generated_duplicates import unique_images
 from support.faces import made_faces
 
 FACES = made_faces(people=150, per_person=4)
@@ -114,7 +114,7 @@ def test_duplicates_leave_and_the_first_stays() -> None:
 
 @pytest.mark.parametrize("block", [7, 1024])
 def test_duplicates_agree_with_comparing_every_pair(block: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(generated_duplicates, "BLOCK", block)
+    monkeypatch.setattr(duplicates, "BLOCK", block)
     draw = np.random.default_rng(5)
     base = draw.integers(0, 256, (6, 16, 16, 3))
     noisy = [base + draw.normal(0, sigma, base.shape) for sigma in (0, 2, 3.5, 5, 9)]

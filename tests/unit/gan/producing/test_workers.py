@@ -3,30 +3,32 @@
 import itertools
 import threading
 from contextlib import closing
+from functools import partial
 
 import numpy as np
 import pytest
 
 from facechain.cli.main import run
 from facechain.gan.models.face_embedding import WHOLE_IMAGE
-from facechain.gan.models.generators import image_workers
-from facechain.gan.models.generators.generation import Renderer, write_images
+from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator
-from facechain.gan.producing.engine import LocalEngine
+from facechain.gan.producing import stages, workers
 from facechain.gan.producing.filtering import face_recognition_filter
 from facechain.gan.producing.filtering.release_filter import ReferenceFilter
+from facechain.gan.producing.generate_folder import generate_folder
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
 from facechain.gan.real_faces.datasets import split_by_identity
 from facechain.system.workers import worker_calls, worker_pool
+from support.cluster_charts import skip_cluster_files
 from support.faces import made_faces
 from support.onnx_generators import write_generator, write_portraits
-from support.pretend_onnx_cuda import pretend_onnx_cuda
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
 def started(monkeypatch):
-    """The worker processes that have been started. They take over at once, as on two cores with a card."""
+    """The worker processes that have been started. They take over at once, as in a long job."""
     processes, start = [], worker_pool.start_worker
 
     def noting(*arguments):
@@ -35,9 +37,9 @@ def started(monkeypatch):
 
     monkeypatch.setattr(worker_pool, "start_worker", noting)
     monkeypatch.setattr(worker_calls, "OWN_SECONDS", 0)
-    monkeypatch.setattr(image_workers, "usable_cores", lambda: 2)
-    with pretend_onnx_cuda():
-        yield processes
+    monkeypatch.setattr(workers, "usable_cores", lambda: 2)
+    monkeypatch.setattr(workers, "CHUNK_PIXELS", 1)
+    return processes
 
 
 def files_of(folder):
@@ -49,32 +51,31 @@ def files_of(folder):
 )
 def test_workers_give_the_bytes_of_one_core(command, started, tmp_path, monkeypatch):
     generator = write_portraits(tmp_path / "p.onnx", side=256)
-    monkeypatch.setattr("facechain.gan.producing.produce.write_clustering", lambda *_: None)  # slow charts
+    skip_cluster_files(monkeypatch)
     words = [*command, f"--generator={generator}", "--count=5", "--seed=1", "--micro-batch=1"]
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
     assert run([*words, f"--out={tmp_path}/two"]) == 0
-    monkeypatch.setattr(image_workers, "usable_cores", lambda: 1)
+    monkeypatch.setattr(workers, "usable_cores", lambda: 1)
     assert run([*words, f"--out={tmp_path}/one"]) == 0
     assert [process.returncode for process in started] == [-9, -9], "both work until the pool ends them"
     assert files_of(tmp_path / "two") == files_of(tmp_path / "one")
 
 
 def test_ctrl_c_ends_the_workers_and_a_dead_one_loses_no_image(started, tmp_path, monkeypatch):
-    def kill_newest():
+    def kill_newest(*_):
         started[-1].kill()
 
-    def interrupt():
+    def interrupt(*_):
         raise KeyboardInterrupt
 
-    loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
-    renderer = Renderer(loaded, seed=bytes(32), device="cuda")
-    monkeypatch.setattr("facechain.gan.models.generators.generation.PIECE_PIXELS", 1)
+    options = BatchOptions(generator=str(write_generator(tmp_path / "g.onnx")), seed=bytes(32), count=20)
+    generate = partial(generate_folder, options, ProducerSettings(device="cpu"))
     with pytest.raises(KeyboardInterrupt):
-        write_images(renderer, tmp_path / "two", count=20, on_image=interrupt)
+        generate(tmp_path / "two", on_progress=interrupt)
     assert [process.returncode for process in started] == [-9, -9]
-    write_images(renderer, tmp_path / "two", count=20, on_image=kill_newest)
-    monkeypatch.setattr(image_workers, "usable_cores", lambda: 1)
-    write_images(renderer, tmp_path / "one", count=20)
+    generate(tmp_path / "two", on_progress=kill_newest)
+    monkeypatch.setattr(workers, "usable_cores", lambda: 1)
+    generate(tmp_path / "one")
     assert files_of(tmp_path / "two") == files_of(tmp_path / "one")
 
 
@@ -85,15 +86,14 @@ def test_the_pool_keeps_the_order_and_reads_only_a_few_arguments_ahead():
     assert next(numbers) <= 50 + 2 * 3
 
 
-@pytest.mark.parametrize("spare_mib, side, workers", [(10**6, 128, 48), (100, 128, 1), (4_000, 4_096, 1)])
-def test_each_core_gets_a_worker_if_memory_allows(monkeypatch, spare_mib, side, workers):
-    monkeypatch.setattr(image_workers, "usable_cores", lambda: 48)
-    monkeypatch.setattr(image_workers, "spare_memory_bytes", lambda: spare_mib * 2**20)
-    with image_workers.open_workers(side * side) as calls:
-        assert calls.workers == workers
+@pytest.mark.parametrize("spare_mib, side, fitting", [(10**6, 128, 48), (100, 128, 1), (4_000, 4_096, 1)])
+def test_each_core_gets_a_worker_if_memory_allows(monkeypatch, spare_mib, side, fitting):
+    monkeypatch.setattr(workers, "usable_cores", lambda: 48)
+    monkeypatch.setattr(workers, "spare_memory_bytes", lambda: spare_mib * 2**20)
+    assert workers.workers_that_fit(side * side) == fitting
 
 
-def test_the_filter_checks_several_micro_batches_at_once(tmp_path):
+def test_the_filter_checks_several_micro_batches_at_once(tmp_path, monkeypatch):
     together = threading.Barrier(2, timeout=60)
 
     class Meeting(ReferenceFilter):
@@ -104,9 +104,10 @@ def test_the_filter_checks_several_micro_batches_at_once(tmp_path):
     split = split_by_identity(made_faces(people=120, per_person=2), holdout_share=0.5)
     loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
     renderer, release = Renderer(loaded, seed=bytes(32), device="cpu"), Meeting(*split, false_match_rate=1e-4)
-    with closing(worker_calls.WorkerCalls(2)) as calls:
-        engine = LocalEngine(renderer, release_filter=release, store=None, calls=calls)
-        assert [found.block for found in engine.candidates(range(2))] == [0, 1]
+    monkeypatch.setattr(workers, "usable_cores", lambda: 2)
+    with workers.open_workers(128, 32 * 32) as pool:
+        chunks = pool.run(stages.generate(renderer, range(2)), [stages.release_filter(release)])
+        assert [chunk.indices[0] for chunk in chunks] == [0, 64]
 
 
 @pytest.mark.usefixtures("started")

@@ -10,10 +10,10 @@ from collections.abc import Callable
 import numpy as np
 from numpy.typing import NDArray
 
-from .datasets import Pixels
+from facechain.gan.real_faces.datasets import Pixels
 
-DEFAULT_RMS_LEVELS = 4.0
-"""Two images are duplicates if their root mean square pixel difference, on a scale of 0 to 255, is at most this."""
+from .options import DUPLICATE_RMS_LEVELS
+
 POOLED_SIDE = 2
 """Cells a side of the grid by which all pairs are compared."""
 FINE_SIDE = 8
@@ -26,7 +26,7 @@ ROUNDING = 1e-5
 Floats = NDArray[np.float32]
 
 
-def unique_images(images: Pixels, *, rms_levels: float = DEFAULT_RMS_LEVELS) -> NDArray[np.bool_]:
+def unique_images(images: Pixels, *, rms_levels: float = DUPLICATE_RMS_LEVELS) -> NDArray[np.bool_]:
     """Return a mask (N,) that is true for the images to keep, and false for near duplicates of an earlier one."""
     keep = np.ones(len(images), dtype=np.bool_)
     kept: list[int] = []
@@ -43,7 +43,9 @@ class DuplicateFinder:
     The caller stores the kept images. `read_kept(n)` returns the n-th of them, counted from 0.
     """
 
-    def __init__(self, read_kept: Callable[[int], Pixels], *, rms_levels: float = DEFAULT_RMS_LEVELS) -> None:
+    def __init__(
+        self, read_kept: Callable[[int], Pixels], *, rms_levels: float = DUPLICATE_RMS_LEVELS
+    ) -> None:
         self._read_kept = read_kept
         self._rms_levels = rms_levels
         self._count = 0
