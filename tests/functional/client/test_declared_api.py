@@ -9,6 +9,7 @@ import dataclasses
 import inspect
 import json
 import pickle
+from annotationlib import type_repr
 from collections.abc import Mapping
 from enum import Enum
 
@@ -28,7 +29,9 @@ ADVICE = Step("run ", Command("facechain doctor"), kind=StepKind.REPEATS)
 
 def sample_of(annotation):
     """Return a value for a field or parameter. A collection is as large as that of a real batch."""
-    name = str(getattr(annotation, "__name__", annotation))
+    name = (
+        annotation if isinstance(annotation, str) else type_repr(annotation).removeprefix("collections.abc.")
+    )
     if name.startswith(("tuple", "list", "frozenset")):
         return ("name",) * 1_000
     if name.startswith(("Mapping", "dict")):
