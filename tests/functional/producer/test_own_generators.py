@@ -144,18 +144,18 @@ def test_a_private_run_publishes_neither_measurements_nor_gaps_by_default(said):
 
 
 def stop_generate(line, monkeypatch):
-    """Interrupt `generate` once it has written two images."""
+    """Interrupt `generate` once it has written at least two images."""
 
     @contextmanager
-    def interrupting(*_):
-        def advance(_):
-            if len(list(Path().rglob("0000000?.png"))) == 2:
+    def interrupting():
+        def report(*_):
+            if len(list(Path().rglob("0000000?.png"))) >= 2:
                 raise KeyboardInterrupt
 
-        yield advance
+        yield report
 
     with monkeypatch.context() as patch, suppress(KeyboardInterrupt):
-        patch.setattr("facechain.cli.production.generate.progress_bar", interrupting)
+        patch.setattr("facechain.cli.production.generate.bars", interrupting)
         run(line.split())
 
 
