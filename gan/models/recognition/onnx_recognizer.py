@@ -95,8 +95,8 @@ class OnnxRecognizer:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.form = InputForm()
-        """How the network gets its pixels. `recognizer_trial` finds the right form."""
+        self.forms: tuple[InputForm, ...] = (InputForm(),)
+        """The ways in which the network gets its pixels. `recognizer_trial` finds those that may be right."""
         try:
             if path.stat().st_size > FILE_BYTES_MAX:
                 raise self._refusal("it is larger than 2 GiB")
@@ -114,13 +114,25 @@ class OnnxRecognizer:
         self._input, self._has_planes, self.height, self.width = self._read_input()
         self._points = (FIVE_POINTS - SIDE / 2) * self.height / SIDE + self.width / 2
         ramp = np.indices((self.height, self.width, RGB)).sum(axis=0).astype(np.uint8)
-        self.dimensions = len(self._run(ramp))
+        self._length = len(self._run(ramp, InputForm()))
+
+    @property
+    def dimensions(self) -> int:
+        return self._length * len(self.forms)
 
     def embed(self, faces: Iterable[Face], window: Window = WHOLE_CROP, *, mirror: bool = False) -> Floats:
-        """Return an embedding of length 1 for each face. With `mirror`, that of its mirror image is added to it."""
-        crops = (window.apply(self._crop(*face)) for face in faces)
-        rows = [self._run(crop) + self._run(crop[:, ::-1]) if mirror else self._run(crop) for crop in crops]
-        return unit_rows(np.array(rows, dtype=np.float32).reshape(-1, self.dimensions))
+        """Return an embedding of length 1 for each face. With `mirror`, that of its mirror image is added to it.
+
+        An embedding has one part of equal length for each of the `forms`.
+        """
+        crops, run = (window.apply(self._crop(*face)) for face in faces), self._run
+        rows = [
+            run(crop, form) + run(crop[:, ::-1], form) if mirror else run(crop, form)
+            for crop in crops
+            for form in self.forms
+        ]
+        parts = unit_rows(np.array(rows, dtype=np.float32).reshape(-1, self._length))
+        return parts.reshape(-1, self.dimensions) / np.float32(len(self.forms) ** 0.5)
 
     def _weight_files(self, content: bytes) -> list[Path]:
         try:
@@ -159,8 +171,8 @@ class OnnxRecognizer:
         square = _fit(self._points, landmarks).cut(image, side, interpolation=cv2.INTER_CUBIC)
         return square[: self.height, : self.width]
 
-    def _run(self, crop: Pixels) -> Floats:
-        image = self.form.apply(crop)[None]
+    def _run(self, crop: Pixels, form: InputForm) -> Floats:
+        image = form.apply(crop)[None]
         try:
             output = self._network(
                 **{self._input: image.transpose(0, 3, 1, 2) if self._has_planes else image}

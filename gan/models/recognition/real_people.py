@@ -5,7 +5,7 @@ would set the threshold for everybody. So the mean embedding is removed, and eac
 by half of what it has with its nearest strangers (cross-domain similarity local scaling, Conneau et al. 2018).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
@@ -90,14 +90,58 @@ class RealPeople:
         people: the number of each face's person.
         threshold_rows: the faces on whose pairs the thresholds are measured.
         false_match_rate: the share of the pairs of different people that may match; see `robust_threshold`.
+        forms: the number of parts in each embedding, one for each form of input. Each part has a threshold of its
+            own, and two faces match if they do in any part. Similarities are shifted to the first part's threshold.
     """
 
     def __init__(
-        self, vectors: Floats, people: Numbers, threshold_rows: Numbers, false_match_rate: float
+        self,
+        vectors: Floats,
+        people: Numbers,
+        threshold_rows: Numbers,
+        false_match_rate: float,
+        forms: int = 1,
     ) -> None:
         sample = spread(threshold_rows, THRESHOLD_FACES_MAX)
         self.verification = _verification(Embeddings.of(vectors[sample], people[sample]))
         """The threshold for plain cosines, at `VERIFICATION_RATE`."""
+        self._parts = [_Gallery(part, people, sample, false_match_rate) for part in np.hsplit(vectors, forms)]
+        each = [part.threshold for part in self._parts]
+        strangers = sum(threshold.different_people.matches for threshold in each)
+        self.threshold = Threshold(
+            value=each[0].value,
+            different_people=replace(each[0].different_people, matches=strangers),
+            same_person=max((threshold.same_person for threshold in each), key=lambda share: share.matches),
+        )
+        """With several parts, it counts the most false matches and the fewest true ones that there can be."""
+
+    def add(self, vectors: Floats, people: Numbers) -> None:
+        """Compare with more of the recogniser's embeddings, without changing the thresholds."""
+        for part, columns in zip(self._parts, np.hsplit(vectors, len(self._parts)), strict=True):
+            part.add(columns, people)
+
+    def nearest(self, vectors: Floats) -> tuple[Floats, Numbers]:
+        """Return the highest similarity of each of the recogniser's embeddings to a real face, and that face's row."""
+        columns = np.hsplit(vectors, len(self._parts))
+        return self._nearest(map(_Gallery.probes, self._parts, columns, strict=True))
+
+    def nearest_strangers(self, rows: Numbers) -> Floats:
+        """Return the highest similarity of each of these real faces to a face of another person."""
+        return self._nearest(part.faces[rows] for part in self._parts)[0]
+
+    def _nearest(self, probes: Iterable[Embeddings]) -> tuple[Floats, Numbers]:
+        found = [nearest(some, part.faces) for some, part in zip(probes, self._parts, strict=True)]
+        similarities, rows = (np.stack(arrays) for arrays in zip(*found, strict=True))
+        for shifted, part in zip(similarities[1:], self._parts[1:], strict=True):
+            shifted += self.threshold.value - part.threshold.value  # noqa: PLW2901 - a view
+        best = similarities.argmax(axis=0), np.arange(similarities.shape[1])
+        return similarities[best], rows[best]
+
+
+class _Gallery:
+    """The real faces under one form of input, centred and with their offsets."""
+
+    def __init__(self, vectors: Floats, people: Numbers, sample: Numbers, false_match_rate: float) -> None:
         cohort = spread(np.unique(people, return_index=True)[1], COHORT_PEOPLE_MAX)
         self._mean = vectors[cohort].mean(axis=0)
         vectors -= self._mean
@@ -108,17 +152,15 @@ class RealPeople:
         self.threshold = _measure(measured, *robust_threshold(measured, false_match_rate))
 
     def add(self, vectors: Floats, people: Numbers) -> None:
-        """Compare with more of the recogniser's embeddings, without changing the thresholds."""
-        more = self._with_offsets(Embeddings.of(unit_rows(vectors - self._mean), people))
+        more = self.probes(vectors, people)
         self.faces = Embeddings(
             vectors=np.concatenate([self.faces.vectors, more.vectors]),
             offsets=np.concatenate([self.faces.offsets, more.offsets]),
             people=np.concatenate([self.faces.people, more.people]),
         )
 
-    def nearest(self, vectors: Floats) -> tuple[Floats, Numbers]:
-        """Return the highest similarity of each of the recogniser's embeddings to a real face, and that face's row."""
-        return nearest(self._with_offsets(Embeddings.of(unit_rows(vectors - self._mean))), self.faces)
+    def probes(self, vectors: Floats, people: Numbers | None = None) -> Embeddings:
+        return self._with_offsets(Embeddings.of(unit_rows(vectors - self._mean), people))
 
     def _with_offsets(self, faces: Embeddings) -> Embeddings:
         """The very nearest face of the cohort does not count, since it may be the person who is sought."""

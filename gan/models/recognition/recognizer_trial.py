@@ -1,6 +1,6 @@
 """Try a recogniser on a few real faces, before hours are spent on a comparison that would find nobody."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,7 +13,7 @@ from facechain.gan.real_faces.datasets import FaceSet
 from facechain.system.resources import usable_cores
 
 from .face_reader import FaceReader, named_files, read_whole
-from .input_forms import INPUT_FORMS
+from .input_forms import INPUT_FORMS, RANGES, InputForm
 from .onnx_recognizer import Face, OnnxRecognizer, Window
 from .similarity import spread
 
@@ -31,6 +31,12 @@ SHARE_TOLERANCE: Final = 0.05
 """A form of input that finds this many fewer people than another is not considered."""
 SEPARATION_TOLERANCE: Final = 0.03
 """A less usual form of input is taken only if it is better by more than this share."""
+RIVAL_SHARE_MIN: Final = 2 / 3
+"""Another range of values may be the right one if it reaches this share of both scores of the best form.
+
+With a few dozen people, a wrong range can separate them a third better than the right one, and still miss half of the
+matches at the strict threshold of a real comparison.
+"""
 SPREAD_MIN: Final = 1e-6
 """Below this, similarities differ only by rounding."""
 
@@ -58,7 +64,7 @@ def try_recognizer(reader: FaceReader, path: Path, faces: FaceSet) -> Trial:
     """Check that the recogniser tells the people of `faces` apart, and find the window of their images.
 
     An ONNX file does not say which range of values and which order of colours it expects. So all usual ones are tried,
-    and the best is set in the recogniser.
+    and the best is set in the recogniser, followed by the other ranges that the trial cannot rule out.
 
     Raises:
         FilterError: the recogniser fails, or hardly any face is found.
@@ -78,10 +84,10 @@ def try_recognizer(reader: FaceReader, path: Path, faces: FaceSet) -> Trial:
             advice="use upright photographs of real people",
         )
     recognizer = reader.recognizer
-    share = _set_best_form(recognizer, pairs).share_found
+    share = _set_forms(recognizer, pairs).share_found
     result = (
         f"it recognises {second} for only {share:.0%} of {len(pairs)} people with its best input format "
-        f"({recognizer.form}), even when {FALSE_MATCH_RATE:.0%} of pairs of different people are allowed to match"
+        f"({recognizer.forms[0]}), even when {FALSE_MATCH_RATE:.0%} of pairs of different people are allowed to match"
     )
     if share < needed:
         raise FilterError(
@@ -96,24 +102,40 @@ def try_recognizer(reader: FaceReader, path: Path, faces: FaceSet) -> Trial:
     return Trial(window=Window.of([face for face, _ in pairs]), warnings=(warning,) if share < strong else ())
 
 
-def _set_best_form(recognizer: OnnxRecognizer, pairs: Sequence[tuple[Face, Face]]) -> _Score:
-    """Give the recogniser the form of input with which it separates these people best, and return that form's score."""
+def _set_forms(recognizer: OnnxRecognizer, pairs: Sequence[tuple[Face, Face]]) -> _Score:
+    """Give the recogniser the best form of input for each range that may be right, and return the first one's score."""
     scores, failures = {}, []
     for form in INPUT_FORMS:
-        recognizer.form = form
+        recognizer.forms = (form,)
         try:
             scores[form] = _score(recognizer, pairs)
         except ConfigError as error:  # values that are too large for a network can overflow in it
             failures.append(error)
     if not scores:
         raise failures[0]
+    forms = [_best_form(scores)]
+    best = scores[forms[0]]
+    for values in RANGES:
+        rivals = {
+            form: score
+            for form, score in scores.items()
+            if form.values == values != forms[0].values
+            and score.share_found >= RIVAL_SHARE_MIN * best.share_found
+            and score.separation >= RIVAL_SHARE_MIN * best.separation
+        }
+        if rivals:
+            forms.append(_best_form(rivals))
+    recognizer.forms = tuple(forms)
+    return best
+
+
+def _best_form(scores: Mapping[InputForm, _Score]) -> InputForm:
     # A form that leaves a network without signal makes most strangers equally alike, which inflates the separation.
     most = max(score.share_found for score in scores.values())
     scores = {form: score for form, score in scores.items() if score.share_found >= most - SHARE_TOLERANCE}
     best = max(score.separation for score in scores.values())
     enough = best - SEPARATION_TOLERANCE * abs(best)
-    recognizer.form = next(form for form, score in scores.items() if score.separation >= enough)
-    return scores[recognizer.form]
+    return next(form for form, score in scores.items() if score.separation >= enough)
 
 
 def _locate(reader: FaceReader, path: Path, faces: FaceSet, rows: Sequence[int]) -> list[Face | None]:

@@ -43,12 +43,14 @@ CALIBRATION_SHARE = 0.125
 FIRST_VERSION = 1
 INNER_FACE_VERSION = 3
 SMALL_SET_VERSION = 4
-VERSION = 4
+RIVAL_RANGES_VERSION = 5
+VERSION = 5
 """The version of the filter's rules.
 
 Version 2 cuts CelebA's frames for celeba-32, finds moved copies by their pixels, and gives a recogniser every face.
 Version 3 also compares inner faces, and checks more closely whether the reference can be compared.
 Version 4 works without calibration if there are too few faces, and covers the data of earlier runs.
+Version 5 counts a recogniser's match under every range of values that its trial cannot rule out.
 """
 
 
@@ -132,7 +134,8 @@ class ReferenceFaces:
 
         `on_image` is called with the number of images read so far, and `on_progress` during a recogniser's work.
         """
-        parts = [each._open_alone(on_image, on_progress) for each in (self, *self.also)]  # noqa: SLF001 - instances of this class
+        sets = (self, *(replace(each, version=self.version) for each in self.also))
+        parts = [each._open_alone(on_image, on_progress) for each in sets]  # noqa: SLF001 - instances of this class
         if self.is_inherited:
             return CombinedFilter(parts, Coverage(text=f"the reference set is {START_DATA}"))
         if not self.also:
@@ -224,6 +227,7 @@ class ReferenceFaces:
                 false_match_rate=rate,
                 with_other_faces=self.version > FIRST_VERSION,
                 with_inner_faces=self.version >= INNER_FACE_VERSION,
+                with_rival_ranges=self.version >= RIVAL_RANGES_VERSION,
                 on_progress=on_progress,
             )
         self._note_reference(found, faces, views)
@@ -262,6 +266,8 @@ class ReferenceFaces:
 
     def earlier_forms(self) -> Iterator[Self | None]:
         """Yield the filters that an older batch of the same command may have, the newest first. None is no filter."""
+        if self.recognition is not None and self.version >= RIVAL_RANGES_VERSION:
+            yield replace(self, version=SMALL_SET_VERSION)
         if self.is_default:
             yield None
         rules = ReadingRules.SECOND if self.rules is ReadingRules.THIRD else self.rules

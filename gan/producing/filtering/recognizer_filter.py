@@ -139,6 +139,7 @@ class RecognizerFilter:
         false_match_rate: the share of the pairs of different people that may match.
         with_other_faces: whether to compare with every face of a real image. If not, only its main face counts.
         with_inner_faces: whether to compare the pixels of the inner face too, and not only those of the whole image.
+        with_rival_ranges: whether a match counts under every range of values that the trial leaves, or only the best.
         on_progress: gets the steps that take long.
 
     Raises:
@@ -163,6 +164,7 @@ class RecognizerFilter:
         false_match_rate: float,
         with_other_faces: bool = True,
         with_inner_faces: bool = True,
+        with_rival_ranges: bool = True,
         on_progress: Progress = lambda *_: None,
     ) -> None:
         _check_enough(split, false_match_rate)
@@ -172,8 +174,10 @@ class RecognizerFilter:
         trial = try_recognizer(reader, path, faces)
         self.reader = replace(reader, window=reader.window & trial.window)
         both = reference_digest(*split) + reader.recognizer.digest
-        if reader.recognizer.form not in INPUT_FORMS[:2]:  # stopped runs have digests without these two
-            both += str(reader.recognizer.form)
+        forms = reader.recognizer.forms = reader.recognizer.forms[: None if with_rival_ranges else 1]
+        self._input = " or ".join(map(str, forms))
+        if forms[1:] or forms[0] not in INPUT_FORMS[:2]:  # stopped runs have digests without these two
+            both += self._input
         self.reference_digest = hashlib.sha256(both.encode()).hexdigest()
         """A hash by which two processes can tell that they have the same faces and recogniser. It is never published."""
         vectors, has_face = embed_files(self.reader, path, faces, on_progress)
@@ -181,7 +185,7 @@ class RecognizerFilter:
         training, held_out = (np.isin(faces.names, part.names) & has_face for part in split)
         _check_enough((faces.subset(training), faces.subset(held_out)), false_match_rate)
         self.people = RealPeople(
-            vectors, people[has_face], np.flatnonzero(training[has_face]), false_match_rate
+            vectors, people[has_face], np.flatnonzero(training[has_face]), false_match_rate, len(forms)
         )
         self._main_rows = self._rows
         if with_other_faces:
@@ -228,7 +232,7 @@ class RecognizerFilter:
         return {
             "features": "onnx-recognizer-and-pixels",
             "recognizer_sha256": recognizer.digest,
-            "recognizer_input": str(recognizer.form),
+            "recognizer_input": self._input,
             "references": len(self.names),
             "references_without_face": len(self.without_face),
             "reference_identities": self._identities,
@@ -245,10 +249,8 @@ class RecognizerFilter:
         }
 
     def _test_strangers(self, rows: Numbers) -> Share:
-        faces = self.people.faces
-        is_person = (
-            nearest(faces[np.searchsorted(self._main_rows, rows)], faces)[0] >= self.people.threshold.value
-        )
+        similarity = self.people.nearest_strangers(np.searchsorted(self._main_rows, rows))
+        is_person = similarity >= self.people.threshold.value
         is_copy = self._copies.find_among_others(rows)
         return Share(matches=int((is_person | is_copy).sum()), total=len(rows))
 

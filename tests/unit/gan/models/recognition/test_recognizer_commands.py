@@ -170,7 +170,11 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
     for_bytes = write_recognizer(tmp_path / "bytes.onnx", floor=3.0, ceiling=255)
     other = replace(saved, recognition=replace(saved.recognition, recognizer=for_bytes)).open_filter()
     assert other.reference_digest != real.reference_digest
-    assert (real.facts()["recognizer_input"], other.facts()["recognizer_input"]) == ("-1 to 1", "0 to 255")
+    assert real.facts()["recognizer_input"].startswith("-1 to 1 or ")
+    assert other.facts()["recognizer_input"] == "0 to 255"
+    before = next(saved.earlier_forms()).open_filter()
+    assert before.facts()["recognizer_input"] == "-1 to 1"
+    assert before.reference_digest != real.reference_digest
     assert other.check(np.stack([photograph(40, 5), photograph(500)])).accepted.tolist() == [False, True]
 
 
@@ -207,7 +211,7 @@ def test_every_face_of_a_group_photograph_is_compared_but_only_main_faces_set_th
     assert found.is_person.tolist() == [True, True, True, False]
     assert {every.names[row] for row in found.nearest[:3]} == {"group.png"}
     assert first.compare(probes).is_person.sum() == 1
-    assert every.people.threshold == first.people.threshold
+    assert every.people.threshold.value == pytest.approx(first.people.threshold.value, abs=1e-5)
     folder = open_image_folder(
         write_images(tmp_path / "set", {f"{n}.png": face for n, face in enumerate(probes)})
     )

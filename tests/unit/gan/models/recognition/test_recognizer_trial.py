@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from facechain.gan.models.recognition.face_reader import FaceReader
-from facechain.gan.models.recognition.input_forms import INPUT_FORMS
+from facechain.gan.models.recognition.input_forms import INPUT_FORMS, RANGES
 from facechain.gan.models.recognition.onnx_recognizer import OnnxRecognizer
 from facechain.gan.models.recognition.recognizer_trial import try_recognizer
 from facechain.gan.real_faces.datasets import open_dataset
@@ -26,7 +26,9 @@ def trial(folder, *, mistaken=0, **network):
     (real / "labels.csv").write_text("file,identity\n" + "".join(f"{name},{name[:-6]}\n" for name in images))
     recognizer = OnnxRecognizer(write_recognizer(folder / "r.onnx", **network))
     reader = FaceReader(recognizer=recognizer, detector=drawn_faces)
-    return try_recognizer(reader, real, open_dataset(real, resolution=16)).warnings, str(recognizer.form)
+    return try_recognizer(reader, real, open_dataset(real, resolution=16)).warnings, list(
+        map(str, recognizer.forms)
+    )
 
 
 @pytest.mark.parametrize(
@@ -39,7 +41,16 @@ def trial(folder, *, mistaken=0, **network):
     ],
 )
 def test_the_form_that_a_recognizer_expects_is_found(tmp_path, network, form):
-    assert trial(tmp_path, **network) == ((), form)
+    warnings, forms = trial(tmp_path, **network)
+    assert warnings == ()
+    assert forms[0] == form
+
+
+@pytest.mark.parametrize(
+    "network, ranges", [(ANY_FORM, list(RANGES)), ({"floor": 3, "ceiling": 255}, ["0 to 255"])]
+)
+def test_only_the_ranges_that_may_be_right_remain(tmp_path, network, ranges):
+    assert trial(tmp_path, **network)[1] == ranges
 
 
 def test_a_recognizer_that_misses_many_people_gets_a_warning_with_its_input(tmp_path):

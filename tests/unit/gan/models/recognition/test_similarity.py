@@ -90,3 +90,21 @@ def test_a_person_with_many_photographs_is_found_like_one_with_few():
     scores, rows = real.nearest(probes)
     assert people[rows].tolist() == [0, 1]
     assert scores[0] > scores[1] - 0.05 > real.threshold.value
+
+
+def test_a_match_under_any_form_counts_at_that_forms_own_threshold():
+    """The second part has few dimensions, so its strangers are closer than a weak match is in the first."""
+    rng, rows = np.random.default_rng(0), np.arange(600)
+    parts = [rng.normal(size=(600, 256)).astype(np.float32) for _ in range(2)]
+    parts[1][:, 32:] = 0
+    probes = [rng.normal(size=(3, 256)).astype(np.float32) for _ in range(2)]
+    probes[1][:, 32:] = 0
+    probes[0][0] += 0.38 * parts[0][7]
+    probes[1][1] = parts[1][9]
+    alone = [RealPeople(part.copy(), rows, rows, 1e-5) for part in parts]
+    assert alone[0].nearest(probes[0])[0][0] < alone[1].threshold.value
+    for order in (1, -1):
+        real = RealPeople(np.hstack(parts[::order]), rows, rows, 1e-5, forms=2)
+        similarities, nearest_rows = real.nearest(np.hstack(probes[::order]))
+        assert (similarities >= real.threshold.value).tolist() == [True, True, False]
+        assert nearest_rows[:2].tolist() == [7, 9]
