@@ -288,15 +288,18 @@ class TrialNetwork:
         return tuple(await asyncio.gather(*(self._poll_node(node) for node in self.nodes)))
 
     async def _poll_node(self, node: NodeRecord) -> NodeSnapshot:
-        from facechain.client.base.low_level_client import NodeApi
-
-        is_running, status = self.runs(node.name), None
-        if is_running and node.url is not None:
+        view = NodeSnapshot(
+            node=node,
+            is_running=self.runs(node.name),
+            status=None,
+            was_killed=node.process is None and node.peer is not None,  # a crash leaves the process recorded
+            token=self.record.api_token(node.name),
+        )
+        if view.is_running and node.url is not None:
             with suppress(CommandError):
-                async with NodeApi(node.url, request_seconds=STATUS_SECONDS) as client:
-                    status = await client.status()
-        was_killed = node.process is None and node.peer is not None  # a crash leaves the process recorded
-        return NodeSnapshot(node=node, is_running=is_running, status=status, was_killed=was_killed)
+                async with view.client(STATUS_SECONDS) as client:
+                    return replace(view, status=await client.status())
+        return view
 
     def wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeSnapshot, ...]:
         """Poll the nodes until `until` returns true for their statuses, and return those statuses.

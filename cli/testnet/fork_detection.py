@@ -77,7 +77,7 @@ def branches_of(views: Sequence[NodeSnapshot]) -> tuple[Branch, ...]:
     tips = _tips(views)
     if len(tips) < 2:
         return tuple(tip.as_branch() for tip in tips)
-    return asyncio.run(_branches(tips, {view.node.name: view.node.url or "" for view in views}))
+    return asyncio.run(_branches(tips, {view.node.name: view for view in views}))
 
 
 def _tips(views: Sequence[NodeSnapshot]) -> tuple[SharedTip, ...]:
@@ -91,14 +91,12 @@ def _tips(views: Sequence[NodeSnapshot]) -> tuple[SharedTip, ...]:
     return tuple(SharedTip(height=height, hash=tip, nodes=tuple(names)) for (_, height, tip), names in order)
 
 
-async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple[Branch, ...]:
+async def _branches(tips: Sequence[SharedTip], views: Mapping[str, NodeSnapshot]) -> tuple[Branch, ...]:
     """Group nodes by the branch of the chain that they follow.
 
     `tips` has the distinct newest blocks of the nodes, the one with most work first. A tip that is an
     ancestor of an earlier one joins that one's branch. Any other tip starts a new branch.
     """
-    from facechain.client.base.low_level_client import NodeApi
-
     branches: list[Branch] = []
     async with AsyncExitStack() as stack:
         clients: list[NodeApi] = []
@@ -107,8 +105,7 @@ async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple
             if index is not None:
                 branches[index] = branches[index].joined_by(tip)
                 continue
-            client = NodeApi(urls[tip.nodes[0]], request_seconds=ASK_SECONDS)
-            clients.append(await stack.enter_async_context(client))
+            clients.append(await stack.enter_async_context(views[tip.nodes[0]].client(ASK_SECONDS)))
             branch = tip.as_branch()
             branches.append(await _with_fork_point(branch, branches[0], clients) if branches else branch)
     return tuple(branches)
@@ -170,16 +167,14 @@ class Agreement:
             return True
         if any(tip.height < goal.height for tip in tips):
             return False
-        holds = [await _has_block(view.node.url or "", goal) for view in views]
+        holds = [await _has_block(view, goal) for view in views]
         if not any(holds):
             self._goal = None
         return all(holds)
 
 
-async def _has_block(url: str, goal: SharedTip) -> bool:
-    from facechain.client.base.low_level_client import NodeApi
-
-    async with NodeApi(url, request_seconds=ASK_SECONDS) as client:
+async def _has_block(view: NodeSnapshot, goal: SharedTip) -> bool:
+    async with view.client(ASK_SECONDS) as client:
         try:
             return await _hash_at(client, goal.height) == goal.hash
         except CommandError:

@@ -1,9 +1,10 @@
 """Defines the snapshot of one test network node that a status poll returns."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import NodeStatus
 
     from .state_file import NodeRecord
@@ -19,6 +20,14 @@ class NodeSnapshot:
     """The node's status from its API, or None if it did not answer."""
     was_killed: bool = False
     """Whether a command has ended the node on purpose."""
+    token: str | None = field(default=None, repr=False)
+    """The node's API token, which it may demand for reads too."""
+
+    def client(self, request_seconds: float) -> NodeApi:
+        """Return a client of this node's API, to be used with `async with`."""
+        from facechain.client.base.low_level_client import NodeApi
+
+        return NodeApi(self.node.url or "", token=self.token, request_seconds=request_seconds)
 
     @property
     def tip(self) -> tuple[int, bytes] | None:

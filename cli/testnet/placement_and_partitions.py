@@ -6,14 +6,14 @@ the nodes are made to ban each other instead. The other implementation is in `na
 
 import asyncio
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
 from facechain.cli.errors import UnreachableError
 from facechain.system.platforms import IS_LINUX
 
-from .state_file import NetworkRecord, NodeRecord
+from .state_file import NetworkRecord
 
 LOOPBACK: Final = "127.0.0.1"
 PARTITIONED: Final = "testnet partition"
@@ -89,30 +89,30 @@ class Loopback:
         from facechain.node.keys.node_key import open_node_key
 
         keys = {name: open_node_key(record.data_dir(name).root).public.hex() for name in record.nodes}
-        beyond = {name: {keys[other] for other in record.beyond(name)} for name in names}
-        tokens = {
-            name: record.data_dir(name).admin_token_file.read_text(encoding="utf-8").strip() for name in names
-        }
-        asyncio.run(_set_all_bans([(record.nodes[name], beyond[name], tokens[name]) for name in names]))
+        asyncio.run(
+            _set_all_bans(record, {name: {keys[other] for other in record.beyond(name)} for name in names})
+        )
 
     def remove(self) -> None:
         """Do nothing, because a test network on loopback addresses leaves no system resources to clean up."""
 
 
-async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:
-    await asyncio.gather(*(_set_bans(node, keys, token) for node, keys, token in beyond))
+async def _set_all_bans(record: NetworkRecord, beyond: Mapping[str, set[str]]) -> None:
+    await asyncio.gather(*(_set_bans(record, name, keys) for name, keys in beyond.items()))
 
 
-async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
+async def _set_bans(record: NetworkRecord, name: str, keys: set[str]) -> None:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.node.api.base.limits import BAN_SECONDS_MAX
 
-    if node.url is None:
+    if (url := record.nodes[name].url) is None:
         return
+    admin_token = record.data_dir(name).admin_token_file.read_text(encoding="utf-8").strip()
     # A suspended node does not answer. The others ban it meanwhile, and `thaw` updates its bans later.
     with suppress(UnreachableError):
-        async with NodeApi(node.url, token=token, request_seconds=ANSWER_SECONDS) as client:
-            bans = (await client.get("/v1/bans"))["bans"]
+        async with NodeApi(url, token=record.api_token(name), request_seconds=ANSWER_SECONDS) as reader:
+            bans = (await reader.get("/v1/bans"))["bans"]
+        async with NodeApi(url, token=admin_token, request_seconds=ANSWER_SECONDS) as client:
             present = {ban["peer"] for ban in bans if ban["reason"] == PARTITIONED}
             for key in present - keys:
                 await client.call("DELETE", "/v1/bans", query={"peer": key})

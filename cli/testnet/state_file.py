@@ -6,7 +6,7 @@
 import json
 import shlex
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from types import MappingProxyType, NoneType
@@ -113,6 +113,12 @@ class NetworkRecord:
     """The process that signs votes to make blocks final, with the administrator's key. None if none was started."""
     producer: ProcessId | None = None
     """The process that keeps registering faces. None if none was started."""
+
+    def api_token(self, name: str) -> str | None:
+        """Return a node's API token, which it may demand for reads too. None if its file is gone."""
+        with suppress(OSError):
+            return self.data_dir(name).api_token_file.read_text(encoding="utf-8").strip()
+        return None
 
     def beyond(self, name: str) -> tuple[str, ...]:
         """Return the names of the nodes that the node `name` cannot reach while the test network is split into groups."""

@@ -419,3 +419,14 @@ def test_what_does_not_listen_to_sigterm_is_killed(
     os.kill(stuck.pid, signal.SIGSTOP)
     assert network.stop() == ("node-1",)
     assert processes_of(network.record.root) == []
+
+
+def test_node_that_demands_a_token_for_reads_is_restarted_and_polled(root):
+    network = TrialNetwork.found(root, count=1, mines=False)
+    network.start_all()
+    for _ in range(2):
+        network.record.data_dir("node-1").config_file.write_text("api_read_token = true\n")
+        network.restart(["node-1"])
+    (view,) = network.poll_nodes()
+    network.stop()
+    assert view.status is not None
