@@ -13,13 +13,16 @@ class StatusThrottle:
 
         Later changes of the tip are reported at most once in `least_seconds`.
         """
-        self._reported_tip = tip
+        self.reported_tip = tip
         self._least_seconds = least_seconds
         self._next = 0.0
 
-    def is_due(self, tip: bytes, now: float) -> bool:
-        """Return whether to report `tip` to peers now, and if so record it as reported. `now` is monotonic."""
-        if tip == self._reported_tip or now < self._next:
+    def is_due(self, tip: bytes, now: float, *, has_left_branch: bool = False) -> bool:
+        """Return whether to report `tip` to peers now, and if so record it as reported. `now` is monotonic.
+
+        A node that has left the reported branch says so at once, or its peers would go on counting it there.
+        """
+        if tip == self.reported_tip or (now < self._next and not has_left_branch):
             return False
-        self._reported_tip, self._next = tip, now + self._least_seconds
+        self.reported_tip, self._next = tip, now + self._least_seconds
         return True

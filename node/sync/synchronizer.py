@@ -407,7 +407,11 @@ class Synchronizer:
         """Handle timeouts, and send any status messages and requests that are due."""
         self._note_if_up_to_date(now)
         actions: list[Action] = []
-        if self._news.is_due(self._chain.tree.tip.hash, now):
+        tree = self._chain.tree
+        reported = tree.get(self._news.reported_tip)
+        if self._news.is_due(
+            tree.tip.hash, now, has_left_branch=reported is None or not tree.is_active(reported)
+        ):
             actions += [Send(peer, self.status()) for peer in self._peers]
         for peer, state in list(self._peers.items()):
             asked, is_late = self.headers.on_tick(peer, state, now)

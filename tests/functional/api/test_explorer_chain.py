@@ -133,3 +133,21 @@ async def test_peer_at_the_same_height_on_another_branch_does_not_follow_this_ch
             assert node.node.peers()[0].address not in page
             monkeypatch.setattr(connection, "SILENT_PING_INTERVALS", 0)
             await node.until(lambda: node.node.status().following_peers == 0)
+
+
+async def test_peer_that_changes_to_this_chain_is_counted_at_once(tmp_path):
+    """A peer reports a longer chain only every 10 s, so without a wait it would still count as on its old branch."""
+    authors = Authors()
+    rival = ChainBuilder(authors.genesis)
+    async with (
+        live_node(tmp_path / "a", authors.genesis) as node,
+        live_node(tmp_path / "rival", authors.genesis) as other,
+    ):
+        for number in range(2):
+            await authors.mine(node, authors.batch(SUBMITTER, [make_picture(number)]))
+        throttle = other.node.hub.sync._news
+        throttle._least_seconds = 10**6
+        await other.node.submit_block(block := rival.mine())
+        await other.until(lambda: throttle.reported_tip == block.hash)
+        await other.node.peer_control.add(node.addresses.peer.host, node.addresses.peer.port)
+        await node.until(lambda: node.node.status().following_peers == 1)
