@@ -189,16 +189,17 @@ def _images_here(found: BatchAudit) -> int:
 
 
 def _completeness(found: BatchAudit) -> str:
-    if found.attachments is not None and not found.missing and ImageProblem.MISSING in found.problems:
-        return "Incomplete: attachments are missing."
-    if not found.missing and (found.lacks_file_list or found.lacks_published_labels):
-        return "No image is missing."
-    return completeness(
-        present=_images_here(found),
-        registered=found.registered,
-        excused=found.excused,
-        is_signed=found.withdrawals_proven,
+    """Say how many images are there. A folder that lacks any other file is not called complete."""
+    here, excused, is_signed = _images_here(found), found.excused, found.withdrawals_proven
+    others = (
+        f"; the others {'were' if is_signed else 'are reported as'} withdrawn or erased" if excused else ""
     )
+    images = f"{images_here(here, found.registered)}{others}"
+    if found.attachments is not None and not found.missing and ImageProblem.MISSING in found.problems:
+        return f"Incomplete: attachments are missing. {images}."
+    if not found.missing and (found.lacks_file_list or found.lacks_published_labels):
+        return f"{images}."
+    return completeness(present=here, registered=found.registered, excused=excused, is_signed=is_signed)
 
 
 def _terminal_headline(found: BatchAudit) -> str:

@@ -218,7 +218,7 @@ def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
 
     found, is_block = run.ask(check)
     run.save_proof(found, source)
-    answer = audit_answer(found, detect=run.commands.detect(source))
+    answer = run.without_done_step(audit_answer(found, detect=run.commands.detect(source)))
     if is_block:
         note, step = run.commands.about_block(found.digest)
         answer = replace(answer, notes=[sentence(note), *answer.notes], step=step)

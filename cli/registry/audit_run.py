@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -19,6 +19,7 @@ from facechain.client.auditing.data_set.subjects import (
     SetSubject,
     SubjectResolver,
 )
+from facechain.consensus.audit.lacking_blocks import ASK_ANOTHER, REMEDY
 from facechain.consensus.base.steps import Step, joined
 from facechain.media.files.image_finder import is_folder_or_archive
 
@@ -27,6 +28,7 @@ from .data_set_options import expected_batch
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
+    from facechain.cli.output_formatting.answer import Answer
     from facechain.cli.output_formatting.audit_file import AuditFile
     from facechain.client.auditing.data_set.auditor import Auditor
     from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
@@ -134,7 +136,12 @@ class AuditRun:
             output.add_single(Audited(name=str(subject.path), audit=None, error=error))
             return
         self.save_proof(found, None if isinstance(subject, FoundBatch) else str(subject.path))
-        output.report(listener.verdict(found))
+        verdict = listener.verdict(found)
+        output.report(replace(verdict, answers=list(map(self.without_done_step, verdict.answers))))
+
+    def without_done_step(self, answer: Answer) -> Answer:
+        """Return an answer that does not advise --proof to a user who has just passed it."""
+        return replace(answer, step=Step(ASK_ANOTHER)) if self.proof and answer.step == REMEDY else answer
 
     def save_proof(self, found: Audit | BatchAudit | DataSetAudit, subject: str | None) -> None:
         """Write the file of `--proof`, if that option was given. `subject` is the path or hash that it is about."""

@@ -14,9 +14,8 @@ if TYPE_CHECKING:
 
 MAY_BE_WITHDRAWN: Final = "the node lacks blocks, so it may not know of a withdrawal"
 """Why the pass is withheld."""
-REMEDY: Final = (
-    "ask a node that is up to date, or save a proof with --proof and check it with `facechain verify`"
-)
+ASK_ANOTHER: Final = "ask a node that is up to date"
+REMEDY: Final = f"{ASK_ANOTHER}, or save a proof with --proof and check it with `facechain verify`"
 """How to get a result nevertheless."""
 LACKS_BLOCKS: Final = Reason(
     cause=Cause.NODE_BEHIND, severity=Severity.CAUTION, text=MAY_BE_WITHDRAWN, remedy=REMEDY

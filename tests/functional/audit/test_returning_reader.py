@@ -266,6 +266,15 @@ def test_node_that_lacks_blocks_gives_no_pass(lab, command, monkeypatch, trouble
     assert published.fetch(Path("reader"), lab).is_complete
 
 
+def test_proof_is_advised_only_to_those_who_did_not_save_one(lab, command):
+    Published(lab).fetch(Path("reader"), lab)
+    lab.node.connected.clear()
+    for subject in ("old.png", "copy"):
+        assert "with --proof" in " ".join(command(lab, f"audit {subject}")[1].split())
+        text = " ".join(command(lab, f"audit {subject} --proof {subject}.fcproof")[1].split())
+        assert ("node that is up to date" in text, "with --proof" in text) == (True, False)
+
+
 def signed_by_facechain():
     with marker() as signing:
         return signing.mark(UNKNOWN.data).data
