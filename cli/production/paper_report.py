@@ -91,7 +91,7 @@ def report(
     and the page then leaves out the parts that need a training run. The result is one self-contained HTML file.
     For anything that was not measured, the page shows the command that measures it.
     """
-    from facechain.gan.research.report.collect import Sources, find_subject, gather
+    from facechain.gan.research.report.collect import Sources, check_out, find_subject, gather
     from facechain.gan.research.report.missing_parts import first_command_of
     from facechain.gan.research.report.page import render
     from facechain.system.files.atomic_write import write_atomically
@@ -103,6 +103,7 @@ def report(
             advice=changed_command({"--out": unused_name(DEFAULT_OUT.stem, DEFAULT_OUT.suffix)}),
         )
     out = out or DEFAULT_OUT
+    check_out(out, batch)
     sources = Sources(
         run=run,
         evaluation=evaluation,

@@ -3,35 +3,32 @@
 They show a grid of sample faces, the provenance of one image, and the predicted facial expressions.
 """
 
-import io
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
-from PIL import Image
+from PIL import Image, ImageOps
 
-from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
-from facechain.consensus.payloads import MAX_BATCH_RECORDS
+from facechain.consensus.image_records import NO_CLUSTER
 from facechain.gan.base.errors import ReportError
-from facechain.gan.base.json_files import read_bounded
 from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.expression.annotate_batch_folder import read_annotation
-from facechain.gan.models.generators.contact_sheets import RegisteredFace, contact_sheet
-from facechain.gan.models.generators.generation import image_name
-from facechain.gan.producing.imagestore import MAX_OBJECT_BYTES
-from facechain.gan.real_faces.datasets import Pixels
-from facechain.gan.real_faces.thumbnails import thumbnail
+from facechain.gan.models.generators.contact_sheets import RegisteredFace, contact_sheet, sample_grid
+from facechain.gan.real_faces.thumbnails import is_large
 from facechain.gan.research.expression.distribution import Distribution, distribution
-from facechain.media.dataset.layout import EXPRESSIONS_FILE, IMAGES, RECORDS_FILE
+from facechain.media.dataset.layout import EXPRESSIONS_FILE
 from facechain.media.marks.generator_model import name_in
 
+from .batch_images import BatchImages, read_records
 from .same_generator_checks import identity
 
 SHEET_FACES: Final = 24
 SHEET_COLUMNS: Final = 6
-RECORDS_BYTES_MAX: Final = MAX_BATCH_RECORDS * RECORD_BYTES
+GRID_COLUMNS: Final = 8
+GRID_CELL: Final = (120, 120)
+"""The size to which large images are scaled in the grid: twice that at which the page shows them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,24 +66,32 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[SubmittedPart, ...]:
         ) from error
 
 
-def registered_sheet(folder: Path, parts: Sequence[SubmittedPart]) -> bytes | None:
+def first_images(images: BatchImages) -> bytes | None:
+    """Return a PNG with a grid of the batch's first images, or None if none of them is intact."""
+    cells = [
+        np.asarray(ImageOps.pad(Image.fromarray(image), GRID_CELL)) if is_large(image) else image
+        for image in images.first(GRID_COLUMNS**2)
+    ]
+    if not cells:
+        return None
+    return sample_grid(np.stack(cells), columns=GRID_COLUMNS, scale=1 if is_large(cells[0]) else 2)
+
+
+def registered_sheet(images: BatchImages, parts: Sequence[SubmittedPart]) -> bytes | None:
     """Return a PNG of sample faces from a batch, each captioned with its block height and pixel hash.
 
     It corresponds to figure 10 of the PPSA-GAN paper, which this project implements. `parts` are the
     statements that register the batch's images. Returns None if no sampled face is in a block yet.
     """
-    records = read_records(folder)
+    records = images.records
     count = min(SHEET_FACES, len(records))
     places = np.linspace(0, len(records) - 1, count).astype(int).tolist() if count else []
     faces = []
     for place in places:
         part = _part_of(place, parts)
-        if part is not None and part.height is not None:
-            record = records[place]
+        if part is not None and part.height is not None and (pixels := images.read(place)) is not None:
             faces.append(
-                RegisteredFace(
-                    pixels=_image(folder, record), block_height=part.height, pixel_hash=record.pixel_hash
-                )
+                RegisteredFace(pixels=pixels, block_height=part.height, pixel_hash=records[place].pixel_hash)
             )
     return contact_sheet(faces, columns=SHEET_COLUMNS) if faces else None
 
@@ -133,24 +138,9 @@ def expressions(folder: Path) -> Distribution | None:
     return distribution(read_annotation(folder).probabilities())
 
 
-def read_images(folder: Path, most: int, *, as_thumbnails: bool = False) -> Pixels:
-    """Return the first images of the batch, at most `most` of them, as (N, H, W, 3) uint8.
-
-    With `as_thumbnails`, each large image is shrunk as the clustering would, so that all of them fit into memory.
-    """
-    records = read_records(folder)
-    images = (_image(folder, records[place]) for place in range(min(most, len(records))))
-    return np.stack([thumbnail(Image.fromarray(image)) if as_thumbnails else image for image in images])
-
-
 def _height(item: Mapping[str, Any]) -> str:
     height = item.get("height")
     return str(item.get("level", "")) if height is None else f"block {height}"
-
-
-def read_records(folder: Path) -> Records:
-    """Read the ledger record (hashes, number and cluster) of each image in a batch folder, in order."""
-    return Records(read_bounded(folder / RECORDS_FILE, RECORDS_BYTES_MAX))
 
 
 def _part_of(place: int, parts: Sequence[SubmittedPart]) -> SubmittedPart | None:
@@ -160,15 +150,3 @@ def _part_of(place: int, parts: Sequence[SubmittedPart]) -> SubmittedPart | None
         if place < end:
             return part
     return None
-
-
-def has_images(folder: Path) -> bool:
-    """Return whether a batch folder still has its images."""
-    records = read_records(folder)
-    return len(records) > 0 and (folder / IMAGES / image_name(records[0].generator_index)).is_file()
-
-
-def _image(folder: Path, record: Record) -> Pixels:
-    data = read_bounded(folder / IMAGES / image_name(record.generator_index), MAX_OBJECT_BYTES)
-    with Image.open(io.BytesIO(data), formats=("PNG",)) as image:
-        return np.asarray(image.convert("RGB"))

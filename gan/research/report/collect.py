@@ -2,7 +2,7 @@
 
 import base64
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -47,16 +47,16 @@ from facechain.media.dataset.layout import (
 from facechain.media.files.file_origin import origin_of_paths
 from facechain.media.files.generator_verdict import VerdictSearch
 from facechain.media.files.report_label import ReportContent
+from facechain.system.errors import ExplainedError
 from facechain.system.files.file_names import SAMPLES
 
+from .batch_images import BatchImages, read_records
 from .batch_sections import (
     SubmittedPart,
     expressions,
-    has_images,
+    first_images,
     placed_parts,
     provenance_rows,
-    read_images,
-    read_records,
     registered_sheet,
 )
 from .clustering_time import ClusteringTime, time_clustering
@@ -67,6 +67,7 @@ from .same_generator_checks import check_batch, check_evaluation, check_receipt,
 from .tables import has_inception_scores
 
 ABLATION_FILE = "ablation.json"
+PAGE_START = b"<!doctype html>"
 REAL_FACES = 64
 """Number of held-out faces that are shown next to the generated samples, in a grid of the same size."""
 REAL_COLUMNS = 8
@@ -138,7 +139,7 @@ class ReportData:
     ablation: Mapping[str, Any] | None
     expressions: Distribution | None
     mined: MinedBlocks | None
-    clustered: ClusteringTime | None
+    clustered: ClusteringTime | None = None
     stages: tuple[StageRecord, ...]
     anchored: Mapping[str, Mapping[str, Any]]
     """Where each submitted provenance record is on the chain: its statement id, confirmation level and block height.
@@ -189,10 +190,13 @@ def gather(sources: Sources) -> ReportData:
             to another generator or batch.
         DatasetError: the batch's predicted expressions describe other images.
     """
-    run, batch = sources.run, sources.batch
     _check_folders(sources)
-    if run is None:
-        return _gather_batch(sources)
+    data = _gather_batch(sources) if sources.run is None else _gather_run(sources, sources.run)
+    return data if sources.batch is None else _with_images(data, sources.batch)
+
+
+def _gather_run(sources: Sources, run: Path) -> ReportData:
+    batch = sources.batch
     folder = evaluation_folder(sources.evaluation or run)
     document = read_document(folder / REPORT_FILE)
     described = None if batch is None else read_batch_file(batch / BATCH_FILE, ReportError)
@@ -211,12 +215,11 @@ def gather(sources: Sources) -> ReportData:
         ablation=None if sources.ablation is None else read_document(sources.ablation / ABLATION_FILE),
         expressions=expressions(batch) if batch is not None else None,
         mined=sources.mined,
-        clustered=_clustered(batch, stages) if batch is not None else None,
         stages=stages,
         anchored=anchored,
         parts=parts,
         trail=provenance_rows(batch, parts, stages, anchored) if batch is not None else (),
-        pictures=_pictures(sources, _run_pictures(run, folder), parts),
+        pictures=_pictures(sources, _run_pictures(run, folder)),
         missing=tuple(_missing(advice, document, batch_json, stages, anchored, has_stats=bool(stats))),
         private_content=_private_content(sources, stages, is_evaluated=document is not None),
         how=advice.by_part(),
@@ -247,12 +250,11 @@ def _gather_batch(sources: Sources) -> ReportData:
         ablation=None,
         expressions=expressions(batch),
         mined=sources.mined,
-        clustered=_clustered(batch, stages),
         stages=stages,
         anchored=anchored,
         parts=parts,
         trail=provenance_rows(batch, parts, stages, anchored),
-        pictures=_pictures(sources, {}, parts),
+        pictures=_pictures(sources, {}),
         missing=() if parts else (Step("the ledger's receipt: ", advice.receipt()),),
         private_content=_private_content(sources, stages, is_evaluated=False),
         how=advice.by_part_of_batch(),
@@ -301,6 +303,20 @@ def find_subject(name: Path | None, batch: Path | None) -> tuple[Path | None, Pa
     return None, batch
 
 
+def check_out(out: Path, batch: Path | None) -> None:
+    """Raise `ReportError` if a report at `out` would replace a file that is no web page, or pass for one of the batch."""
+    if out.suffix.lower() in {".html", ".htm"}:
+        return
+    is_taken = batch is not None and out.parent.resolve().is_relative_to(batch.resolve())
+    if not is_taken and out.is_file():
+        with out.open("rb") as file:
+            is_taken = not PAGE_START.startswith(file.read(len(PAGE_START)))
+    if is_taken:
+        raise ReportError(
+            f"a report must not take the place of {out}", advice="give --out a name that ends in .html"
+        )
+
+
 def _advice(sources: Sources, run: Path) -> ReportAdvice:
     commands = RunCommands(
         generator=CELEBA_32.name if sources.is_built_in else run,
@@ -339,10 +355,24 @@ def _missing(
     return [Step(f"{what}: ", how) for there, what, how in parts if not there]
 
 
-def _clustered(batch: Path, stages: Sequence[StageRecord]) -> ClusteringTime | None:
-    records = [record for record in stages if record.stage_type is StageType.CLUSTERING]
-    is_clustered = bool(records) and "backend" in dict(records[-1].details)
-    return time_clustering(batch, records[-1]) if is_clustered and has_images(batch) else None
+def _with_images(data: ReportData, batch: Path) -> ReportData:
+    """Add the parts of a report that are made from the batch's images, and say which images are left out."""
+    images, clustered, untimed = BatchImages(batch), None, []
+    if (record := data.stage(StageType.CLUSTERING)) and "backend" in (details := dict(record.details)):
+        try:
+            clustered = time_clustering(images, details)
+        except ExplainedError as error:
+            untimed.append(f"the time of the clustering: {error}")
+    drawn = {
+        "samples": (None if data.has_run else first_images(images), "the batch's first images"),
+        "sheet": (
+            registered_sheet(images, data.parts),
+            "faces sampled from across the batch, each with its block and the first digits of its pixel hash",
+        ),
+    }
+    pictures = {name: _embedded(png, caption) for name, (png, caption) in drawn.items() if png}
+    missing = (*images.left_out(), *untimed, *data.missing)
+    return replace(data, clustered=clustered, pictures={**data.pictures, **pictures}, missing=missing)
 
 
 def _check_folders(sources: Sources) -> None:
@@ -463,9 +493,7 @@ def _run_pictures(run: Path, evaluation: Path) -> dict[str, tuple[Path | None, s
     }
 
 
-def _pictures(
-    sources: Sources, wanted: dict[str, tuple[Path | None, str]], parts: Sequence[SubmittedPart]
-) -> dict[str, ReportImage]:
+def _pictures(sources: Sources, wanted: dict[str, tuple[Path | None, str]]) -> dict[str, ReportImage]:
     if (batch := sources.batch) is not None:
         clusters = batch / CLUSTERING_FOLDER
         wanted |= {
@@ -483,32 +511,22 @@ def _pictures(
         for name, (path, caption) in wanted.items()
         if path is not None and path.is_file()
     }
-    return from_files | _drawn(sources, parts)
+    return from_files | _drawn(sources)
 
 
-def _drawn(sources: Sources, parts: Sequence[SubmittedPart]) -> dict[str, ReportImage]:
-    """Draw the report's images that are not read from files: grids of faces and the batch's contact sheet."""
+def _drawn(sources: Sources) -> dict[str, ReportImage]:
+    """Draw the grids of a run's faces that are not read from files."""
     drawn = {}
     if sources.is_built_in:  # the package has no samples
         renderer = Renderer(open_generator(None)[0], seed=SAMPLE_SEED, device="cpu")
         faces = np.stack([pixels for _, pixels in renderer.render(range(SAMPLE_COLUMNS**2))])
         drawn["samples"] = _embedded(sample_grid(faces, columns=SAMPLE_COLUMNS), SAMPLES_CAPTION)
-    batch = sources.batch if sources.batch is not None and has_images(sources.batch) else None
-    if sources.run is None and batch is not None:
-        first = read_images(batch, SAMPLE_COLUMNS**2, as_thumbnails=True)
-        drawn["samples"] = _embedded(sample_grid(first, columns=SAMPLE_COLUMNS), "the batch's first images")
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
         caption = (
             "photographs of people who were not used for training; the data set's terms apply to this page"
         )
         drawn["real"] = _embedded(grid, caption)
-    sheet = registered_sheet(batch, parts) if batch is not None and parts else None
-    if sheet is not None:
-        caption = (
-            "faces sampled from across the batch, each with its block and the first digits of its pixel hash"
-        )
-        drawn["sheet"] = _embedded(sheet, caption)
     return drawn
 
 

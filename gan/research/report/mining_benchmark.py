@@ -72,7 +72,7 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
     ]
     if statements:
         where = f", included in {_heights(heights)}" if heights else ", not on a chain yet"
-        lines.append(("this run's batch", f"{counted(statements, 'statement')}{where}"))
+        lines.append(("this batch", f"{counted(statements, 'statement')}{where}"))
     lines += [
         (
             "202,599 images, one block each (as in the paper)",

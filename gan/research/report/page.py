@@ -14,6 +14,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.files.report_label import LABEL_NAME
 from facechain.media.marks.generator_model import name_in
 
+from .clustering_time import ClusteringTime
 from .collect import ReportData
 from .mining_benchmark import rows as mining_rows
 from .paper_claims import CLAIMS, PaperClaim
@@ -36,7 +37,7 @@ from .tables import (
 TEMPLATE = "report.html"
 NOT_MEASURED = "not measured"
 SECTIONS = (
-    ("statements", "The paper's claims compared with this run"),
+    ("statements", "The paper's claims and what was measured"),
     ("checklist", "Checklist of the paper's figures and tables"),
     ("faces", "Faces"),
     ("training", "Training and its cost"),
@@ -71,6 +72,7 @@ def render(gathered: ReportData) -> str:
     judgement = judgement_of(evaluation)
     sections = [section for section in SECTIONS if gathered.has_run or section[0] not in RUN_SECTIONS]
     claims = [claim for claim in CLAIMS if gathered.has_run or set(claim.figures) <= gathered.how.keys()]
+    training = dict(record.details) if (record := gathered.stage(StageType.TRAINING)) else {}
     return (
         _environment()
         .get_template(TEMPLATE)
@@ -93,6 +95,8 @@ def render(gathered: ReportData) -> str:
             speed=list_of(evaluation, "speed"),
             codec=codec_of(evaluation),
             mining=_mining(gathered),
+            training=training,
+            training_warning=stage_warning(training),
             privacy=gathered.stage(StageType.PRIVACY),
             filter=gathered.stage(StageType.FILTER),
             clustering=gathered.stage(StageType.CLUSTERING),
@@ -148,9 +152,9 @@ def _figures(pattern: str, gathered: ReportData) -> Iterator[str]:
             )
         case "mining" if mined := gathered.mined:
             each = mined.seconds * 1000 / len(mined.block_seconds)
-            yield f"{each:.1f} ms per block with {mined.zero_digits} leading zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s"
+            yield f"{each:.1f} ms per block with {mined.zero_digits} leading zeros, {mined.hashes_per_second / 1e6:.2f} million hashes/s on this machine"
         case "clustering" if timing := gathered.clustered:
-            yield f"{timing.images:,} images into {timing.clusters} clusters in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
+            yield f"{_images_timed(timing)} into {timing.clusters} clusters in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
         case "privacy" if (record := gathered.stage(StageType.PRIVACY)) and record.name:
             yield record.name
         case "expression" if gathered.expressions:
@@ -162,6 +166,11 @@ def _figures(pattern: str, gathered: ReportData) -> Iterator[str]:
             yield from (
                 show_measure(item) for item in measures_of(evaluation) if fnmatchcase(item["name"], pattern)
             )
+
+
+def _images_timed(timing: ClusteringTime) -> str:
+    part = "" if timing.images == timing.batch_images else f" of the batch's {timing.batch_images:,}"
+    return f"{timing.images:,}{part} images"
 
 
 def _mining(gathered: ReportData) -> tuple[tuple[str, str], ...]:
@@ -193,6 +202,7 @@ def _environment() -> Environment:
     )
     environment.filters["figure"] = show_measure
     environment.filters["cluster_sizes"] = _cluster_sizes
+    environment.filters["images_timed"] = _images_timed
     environment.filters["pieces"] = _pieces
     environment.filters["stage_name"] = name_in
     environment.filters["stage_warning"] = lambda record: stage_warning(dict(record.details))

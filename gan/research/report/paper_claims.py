@@ -109,13 +109,13 @@ CLAIMS: Final = (
     PaperClaim(
         topic="“Privacy-preserving”, “anonymised”",
         paper="claimed",
-        remark="The paper describes no noise, bound, filter or test. For this run, see the Privacy section.",
+        remark="The paper describes no noise, bound, filter or test. See the Privacy section.",
         figures=("privacy",),
     ),
     PaperClaim(
         topic="Seven expressions",
         paper="described, but no result is given",
-        remark="CelebA has no expression labels, so accuracy on generated faces cannot be measured.",
+        remark="A generated face has no true expression, so accuracy cannot be measured.",
         figures=("expression",),
     ),
 )

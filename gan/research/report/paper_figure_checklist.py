@@ -129,7 +129,7 @@ CHECKLIST: Final = (
         subject="clustering of 202,599 images, 32 min",
         section="clusters",
         part="clustering",
-        remark="measured by clustering this run's batch again",
+        remark="measured by clustering the batch again",
     ),
     ChecklistItem(
         number="table 5",

@@ -18,7 +18,7 @@ from facechain.gan.producing.duplicates import unique_images
 from facechain.gan.producing.image_spool import ImageSpool, scratch_file
 from facechain.gan.producing.options import BatchOptions
 from facechain.gan.producing.selection import Selection
-from facechain.gan.research.report.batch_sections import read_images, read_records
+from facechain.gan.research.report.batch_images import BatchImages, read_records
 from facechain.media.portraits.options import PortraitOptions
 from support.batch_folders import make_batch
 from support.cluster_charts import skip_cluster_files
@@ -131,7 +131,9 @@ def test_clustering_reads_its_pixels_from_a_file_in_slices(tmp_path, monkeypatch
     options = BatchOptions(count=20, seed=SEED, micro_batch=4, clustering=ClusteringOptions(clusters=3))
     folder = make_batch(tmp_path / "batch", generator, options).path
     assert [type(rows) for rows in given] == [image_spool.ImageSpool]
-    in_memory = clustering.cluster_images(read_images(folder, 20), options=options.clustering, seed=SEED)
+    in_memory = clustering.cluster_images(
+        np.stack([*BatchImages(folder).first(20)]), options=options.clustering, seed=SEED
+    )
     assert [record.cluster for record in read_records(folder)] == in_memory.labels.tolist()
 
 

@@ -18,7 +18,7 @@ def test_what_the_papers_hour_would_have_taken_follows_from_its_zeros() -> None:
     )
     assert mined.hashes_per_second == 2_000_000
     told = dict(rows(mined, statements=5, heights=(8, 9, 9)))
-    assert told["this run's batch"] == "5 statements, included in 2 blocks, 8 to 9"
+    assert told["this batch"] == "5 statements, included in 2 blocks, 8 to 9"
     assert told["202,599 images, one block each (as in the paper)"].startswith(
         "1.33e+10 hashes, which would take 111 minutes"
     )
@@ -36,8 +36,8 @@ def test_a_batch_without_a_receipt_has_no_blocks() -> None:
         images_per_statement=1,
         searcher="made up",
     )
-    assert "this run's batch" not in dict(rows(mined, statements=0, heights=()))
-    assert dict(rows(mined, statements=2, heights=()))["this run's batch"].startswith("2 statements, not on")
+    assert "this batch" not in dict(rows(mined, statements=0, heights=()))
+    assert dict(rows(mined, statements=2, heights=()))["this batch"].startswith("2 statements, not on")
 
 
 def test_each_mined_header_meets_the_papers_zeros_and_builds_on_the_one_before(

@@ -1,3 +1,5 @@
+import base64
+import io
 import json
 import re
 import shutil
@@ -7,17 +9,26 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
+from PIL import Image
 
 from facechain.cli.production.paper_report import report
 from facechain.consensus.audit.privacy_claims import COMPARISON, UNRELIABLE, UNRELIABLE_COMPARISON
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import ReportError
 from facechain.gan.base.provenance_records import read_stages, write_stages
+from facechain.gan.producing.clusters.clustering import ClusteringOptions
+from facechain.gan.producing.clusters.image_features import ClusterBy, FaceFraming
+from facechain.gan.producing.options import BatchOptions
+from facechain.gan.research.report.batch_images import BatchImages
+from facechain.gan.research.report.clustering_time import time_clustering
 from facechain.gan.research.report.collect import Sources, find_subject, gather
 from facechain.gan.research.report.page import RUN_SECTIONS, SECTIONS, present_parts, render
 from facechain.gan.research.report.paper_claims import CLAIMS
 from facechain.gan.research.report.paper_figure_checklist import CHECKLIST, PARTS, answers
+from support.batch_folders import make_batch
 from support.faces import made_faces, write_zip
+from support.onnx_generators import write_generator
 from support.report_sources import HOSTILE_NAME, OPTIONS, STATEMENTS, make_report_sources
 
 PICTURES = 10
@@ -283,11 +294,63 @@ def test_the_batch_is_clustered_again_as_its_record_says(everything: dict[str, P
     assert told.processor_seconds > 0
 
 
+def test_batch_that_was_clustered_by_its_faces_is_timed_by_them(tmp_path: Path) -> None:
+    clustering = ClusteringOptions(clusters=3, by=ClusterBy.FACE, framing=FaceFraming.FAIRFACE)
+    options = BatchOptions(count=8, seed=bytes(32), clustering=clustering)
+    batch = make_batch(tmp_path / "batch", write_generator(tmp_path / "g.onnx", side=128), options).path
+    found = gather(Sources(batch=batch))
+    assert found.clustered.feature_space == "pca-of-face-attributes-1"
+    details = dict(found.stage(StageType.CLUSTERING).details) | {"feature_space": "pca-of-other-things"}
+    with pytest.raises(ReportError, match="does not cluster such images by pca-of-other-things"):
+        time_clustering(BatchImages(batch), details)
+
+
+def test_changed_and_missing_images_are_named_and_never_shown(everything, tmp_path: Path) -> None:
+    batch = Path(shutil.copytree(everything["batch"], tmp_path / "batch"))
+    sources = Sources(batch=batch, receipt=everything["receipt"])
+    assert gather(sources).missing == ()
+    first, second, *others = sorted((batch / "images").iterdir())
+    Image.new("RGB", Image.open(io.BytesIO(first.read_bytes())).size, "magenta").save(first)
+    second.unlink()
+    found = gather(sources)
+    changed = f"images/{first.name} has changed since the batch was made"
+    assert found.missing == (f"2 images of the batch: {changed}, images/{second.name} is missing",)
+    assert "28 of the batch's 30 images" in Page(render(found)).text
+    for name in ("samples", "sheet"):
+        shown = Image.open(io.BytesIO(base64.b64decode(found.pictures[name].data.partition(",")[2])))
+        assert (255, 0, 255) not in shown.get_flattened_data()
+    for file in others:
+        file.unlink()
+    assert "30 images of the batch" in render(gather(sources))
+
+
+def test_report_replaces_only_a_page(everything, tmp_path: Path) -> None:
+    batch, other = (Path(shutil.copytree(everything["batch"], tmp_path / name)) for name in ("a", "b"))
+    (tmp_path / "link").symlink_to(batch)
+    before = {path: path.read_bytes() for path in tmp_path.glob("[ab]/**/*.*")}
+    for out in (batch / "batch.json", tmp_path / "link/images/new.png", other / "records.bin"):
+        assert "must not take the place" in str(invoke(batch, "--out", out).exception)
+    assert {path: path.read_bytes() for path in tmp_path.glob("[ab]/**/*.*")} == before
+    (tmp_path / "empty").touch()
+    for out in (batch / "report.html", tmp_path / "empty", tmp_path / "empty"):
+        assert invoke(batch, "--out", out, "--mining-blocks", 0).exit_code == 0
+
+
+def test_the_page_gives_the_privacy_that_training_states(everything) -> None:
+    found = gather(Sources(run=everything["run"]))
+    details = (("dp_delta", "1e-06"), ("dp_epsilon", "7.9"), ("privacy", "DP-SGD per person"))
+    stage = replace(found.stage(StageType.TRAINING), details=details)
+    text = Page(render(replace(found, stages=(stage,)))).text
+    assert "states DP-SGD per person, with ε = 7.9 and δ = 1e-06. Warning: this ε is not established" in text
+
+
 def test_batch_alone_gets_a_report_without_the_parts_of_a_run(everything) -> None:
     run, batch = find_subject(everything["batch"], None)
     page = render(gather(Sources(run=run, batch=batch)))
     assert "the batch&#39;s first images" in page
     assert "clustered again" in page
+    assert "trained without differential privacy" in page
+    assert not re.search("this run|nothing is known|CelebA", page, re.IGNORECASE)
     assert {name for name, _ in SECTIONS if f'id="{name}"' not in page} == RUN_SECTIONS
     assert not any(f'href="#{name}"' in page for name in RUN_SECTIONS)
     with pytest.raises(ReportError, match="was not made by portraits"):
