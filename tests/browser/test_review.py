@@ -281,3 +281,67 @@ async def test_fingers_pan_and_pinch_and_cover_only_with_a_new_box(tmp_path):
         await page.get_by_role("button", name="Cover the box").dispatch_event("click")
         await press(page)
         assert len(entry(tmp_path, "0.png")["boxes"]) == 1
+
+
+PLACES = """() => [...document.querySelectorAll("[data-do]")].map((button) => {
+  const { x, y } = button.getBoundingClientRect();
+  return [button.dataset.do, x + scrollX, y + scrollY];
+})"""
+
+
+@pytest.mark.parametrize("width", [320, 390, 1280])
+async def test_no_button_moves_while_a_decision_is_saved(tmp_path, width):
+    (tmp_path / "photos").mkdir()
+    (tmp_path / "photos" / "a.png").write_bytes(file_of(GROUP))
+    screen = {"viewport": {"width": width, "height": 720}, "has_touch": width < 1000}
+    async with browse(**screen) as (context, _), reviewing(tmp_path) as server:
+        page = await context.new_page()
+        holds = await intercept_saves(page)
+        await page.goto(server.url)
+        await press(page)
+        places = await page.evaluate(PLACES)
+        for *before, saving in (["ArrowDown", "b"], ["z"], ["x", "Enter"], ["o", "Enter", "Enter"], ["u"]):
+            for key in before:
+                await press(page, key)
+                assert await page.evaluate(PLACES) == places, key
+            holds.append(held := asyncio.get_running_loop().create_future())
+            await page.keyboard.press(saving)
+            save = await held
+            assert await page.evaluate(PLACES) == places, saving
+            await save.continue_()
+            await press(page)
+            assert await page.evaluate(PLACES) == places, saving
+
+
+async def test_a_phone_reaches_the_help_a_face_from_the_list_and_the_mark(tmp_path):
+    (tmp_path / "photos").mkdir()
+    (tmp_path / "photos" / "a.png").write_bytes(file_of(GROUP))
+    phone = {"viewport": {"width": 390, "height": 720}, "has_touch": True, "is_mobile": True}
+    async with browse(**phone) as (context, _), reviewing(tmp_path) as server:
+        page = await context.new_page()
+        await page.goto(server.url)
+        await press(page)
+        await page.get_by_role("button", name="Help").tap()
+        await expect(page.locator("#help-title")).to_be_in_viewport()
+        await page.get_by_role("button", name="Close").tap()
+
+        # The page scrolls under a double tap, whose second half must not press what arrives there.
+        await page.evaluate("document.querySelector('#areas button').id = 'row'")
+        await page.evaluate(
+            """() => { for (const place of ["#row", "[data-do=drop]"]) document.querySelector(place)
+                .dispatchEvent(new MouseEvent("click", { bubbles: true, screenX: 99, screenY: 600 })) }"""
+        )
+        await press(page)
+        await expect(page.locator("#areas")).not_to_contain_text("not a face")
+        for part in ("#panes", "[data-do=keep]", "[data-do=fill]"):
+            await expect(page.locator(part)).to_be_in_viewport(ratio=0.99)
+
+        await press(page, "x", "Enter")
+        await expect(page.locator("[data-do=keep]")).to_be_disabled()
+        await press(page, "k")
+        await page.locator("#check").tap()
+        await expect(page.locator("#progress")).to_have_text("1 of 1 checked")
+        assert len(entry(tmp_path, "a.png")["boxes"]) == 1
+        await page.reload()
+        await page.get_by_role("button", name="Mark as not checked").tap()
+        await expect(page.locator("#progress")).to_have_text("0 of 1 checked")

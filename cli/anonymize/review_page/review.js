@@ -6,6 +6,7 @@ import { Viewer } from "./viewer.js";
 
 const THUMBNAIL = 128;
 const PAUSE_MS = 800; // longer than the gap in a double click or between two hasty presses of Enter
+const FINGER_PIXELS = 24;
 const LABELS = { replaced: "new face", covered: "covered", suggested: "not covered", kept: "real, kept", dropped: "not a face" };
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 const KEYS = {
@@ -34,6 +35,7 @@ let ranks = new Map(); // each area's place in the list, which stays the same wh
 let undoStack = []; // the number of each photograph that was changed, with its decisions before
 let sighting = { isSeen: false }; // whether the present result has been on the screen
 let needsPause = false; // whether the next result comes from a gesture that would check it if it were repeated
+let scrollingTap = null; // the last tap that made the page scroll, and so put another button under the finger
 let queue = Promise.resolve();
 let waiting = 0;
 let edits = 0; // counts the decisions that were made, saved or not
@@ -117,7 +119,7 @@ async function open(target) {
   byId("panes").scrollIntoView({ block: "nearest" });
   show(await getPhotograph(target));
   viewer.fit();
-  byId("areas").scrollTop = 0;
+  byId("areas").scrollTo(0, 0);
   const following = nextUnchecked(target) ?? target + 1;
   if (following < photographs.length) getPhotograph(following).catch(() => {}); // loads its images in advance
 }
@@ -189,7 +191,7 @@ function change(areas, choose) {
 function decide(action, corrections) {
   if (viewer.draft) return action === "keep" || corrections ? undefined : viewer.endDraft(action !== "drop", action);
   const [kind, box] = selectedKey?.split(" ") ?? [];
-  if (!view || !kind) return;
+  if (!view || !kind || (kind === "box" && action === "keep")) return;
   change({ kind, box: box.split(",").map(Number) }, (_, now) => {
     const wasTried = now?.status === "replaced" || now?.reason;
     const { draw = 0, age, sex } = now?.decision ?? {};
@@ -289,8 +291,21 @@ function areaRow(area) {
   const detail = area.status === "suggested" ? `suggestion, ${Math.round(100 * area.confidence)}%` : area.reason || area.cover;
   const text = element("span", LABELS[area.status], element("small", detail ?? ""));
   const row = element("button", ...view.images.map((image) => thumbnail(image, area.box)), text);
-  Object.assign(row, { className: area.status, title: area.reason, tabIndex: -1, onclick: () => select(area, true) });
+  Object.assign(row, { className: area.status, title: area.reason, tabIndex: -1, onclick: (tap) => pick(area, tap) });
   return element("li", row);
+}
+
+// Select an area from the list. On a narrow screen, this also brings the photograph and the buttons into view.
+function pick(area, tap) {
+  const top = window.scrollY;
+  select(area, true);
+  document.querySelector("main").scrollIntoView();
+  if (window.scrollY !== top) scrollingTap = tap;
+}
+
+function repeatsScrollingTap({ timeStamp, screenX, screenY }) {
+  if (!scrollingTap || timeStamp - scrollingTap.timeStamp > PAUSE_MS) return false;
+  return Math.hypot(screenX - scrollingTap.screenX, screenY - scrollingTap.screenY) < FINGER_PIXELS;
 }
 
 function showPhotograph(at) {
@@ -333,7 +348,8 @@ function showStatus() {
   byId("panes").ariaBusy = isBusy;
   button("check").disabled = !view || isBusy;
   button("check").firstChild.textContent = viewer.draft ? "Cover the box " : "Mark as checked ";
-  button("keep").disabled = !viewer.selected || viewer.draft !== null;
+  button("uncheck").disabled = !view?.checked || isBusy;
+  button("keep").disabled = !viewer.selected || viewer.selected.kind === "box" || viewer.draft !== null;
   for (const action of ["drop", "replace", "blur", "mosaic", "fill"]) button(action).disabled = !viewer.selected && !viewer.draft;
   button("drop").firstChild.textContent = viewer.draft || viewer.selected?.kind === "box" ? "Remove " : "Not a face ";
   button("undo").disabled = !undoStack.length;
@@ -380,7 +396,7 @@ function run(command) {
 document.addEventListener("click", (event) => {
   const pressed = event.target.closest("button");
   if (event.detail && !byId("help").open && !event.target.closest("select")) document.activeElement.blur(); // so that Enter does not press it again
-  const isSecondClick = event.detail > 1 && pressed === button("check");
+  const isSecondClick = (event.detail > 1 && pressed === button("check")) || repeatsScrollingTap(event);
   if (pressed?.dataset.do && !isSecondClick) run(pressed.dataset.do);
 });
 
