@@ -1,8 +1,10 @@
 """Prepares the README, the groups of files and the names of images that a batch's page shows for a published folder."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, Final, Self
 from urllib.parse import urlencode
 
 from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
@@ -13,6 +15,8 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import stage_details
 from facechain.node.api.views.batch_summary import BatchSummary
 from facechain.node.api.views.served_folder import README_BYTES, ServedFolder, file_rule, served_folder
+from facechain.node.image_store.due.file_rule import Holding
+from facechain.node.image_store.storage.stored_list import FolderOverview
 from facechain.system.errors import FileRejected
 
 from .file_groups import FileGroup, groups_of
@@ -20,7 +24,11 @@ from .image_grid import is_published_file
 from .readme_html import FileLink, readme_html, readme_opening, readme_paths, readme_plain_text
 from .readme_links import linked_files
 from .revocation_status import ImageStatuses
-from .set_indexes import PageIndexes
+from .set_indexes import SMALL_IMAGES, PageIndexes
+
+RECOUNT_MS: Final = 600_000
+"""Thousands of attachments take seconds to look up, so what other batches withhold of them is noticed only this often."""
+_HASH_IN_SET_BYTES: Final = 128
 
 
 def folder_view(
@@ -43,8 +51,10 @@ def folder_view(
         return is_published_file(snapshot, folder.objects, file.digest)
 
     groups: tuple[FileGroup, ...] = ()
+    images = _left_out_files(snapshot, data["summary"])
+    withheld = _withheld_attachments(snapshot, folder, overview, images, indexes)
     with suppress(FileRejected, OSError):  # the list may have been deleted since the overview was read
-        groups = groups_of(folder.stored_list, _left_out_files(snapshot, data["summary"]))
+        groups = groups_of(folder.stored_list, images, withheld.hashes)
     rows = [
         (
             group,
@@ -60,13 +70,15 @@ def folder_view(
     is_markdown = overview.readme is not None and overview.readme.path.lower() == "README.md".lower()
     html = _linked_readme(snapshot, folder, readme, is_shown, indexes) if readme and is_markdown else None
     parquet = (file for file in overview.attachments if file.path.lower().endswith(".parquet"))
-    offered = summary.files - (data["images"] - data["available_images"])
+    offered = summary.files - (data["images"] - data["available_images"]) - withheld.causes.total()
     return {
         "route": _route(folder),
         "list_hash": folder.recorded.digest.hex(),
         "totals": summary,
         "files": offered,
-        "withholds_attachments": not all(is_shown(file) for file in overview.attachments if file.size_bytes),
+        "attachments": summary.attachments - withheld.causes.total(),
+        "left_out": withheld.causes,
+        "withholds_attachments": bool(withheld.hashes),
         "groups": [(group, files) for group, files in rows if files],
         "is_all_grouped": sum(group.count for group in groups) >= offered,
         "parquet_table": next((file.path for file in parquet if is_shown(file)), None),
@@ -80,6 +92,51 @@ def folder_view(
         "opening": readme_opening(readme) if readme else "",
         "image_paths": _image_paths(snapshot, folder, data, is_shown, has_shards=summary.shards > 0),
     }
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Withheld:
+    """The attachments that a node leaves out of a folder's zip."""
+
+    hashes: frozenset[bytes]
+    causes: Counter[Holding]
+    """The number of paths for each cause."""
+
+    @classmethod
+    def among(cls, files: Iterable[ListedFile], folder: ServedFolder, snapshot: ChainSnapshot) -> Self:
+        rule = file_rule(snapshot, folder.objects)
+        states = (
+            (file.digest, rule.state(file.digest, folder.attaching)) for file in files if file.size_bytes
+        )
+        found = [(digest, state) for digest, state in states if state is not Holding.HERE]
+        return cls(hashes=frozenset(dict(found)), causes=Counter(state for _, state in found))
+
+    @property
+    def memory_bytes(self) -> int:
+        return _HASH_IN_SET_BYTES * len(self.hashes)
+
+
+def _withheld_attachments(
+    snapshot: ChainSnapshot,
+    folder: ServedFolder,
+    overview: FolderOverview,
+    left_out_images: frozenset[bytes],
+    indexes: PageIndexes,
+) -> _Withheld:
+    """Look at the first attachments for each page, and at all of a longer list whenever they may have changed."""
+    first, count = _Withheld.among(overview.attachments, folder, snapshot), overview.summary.attachments
+    if count == len(overview.attachments):
+        return first
+
+    def search(later: ChainSnapshot) -> _Withheld | None:
+        with suppress(FileRejected, OSError):
+            return _Withheld.among(folder.stored_list.attachments(), folder, later)
+        return None
+
+    period = snapshot.tip.hash if count <= SMALL_IMAGES else snapshot.tip.header.time_ms // RECOUNT_MS
+    known = (first.hashes, left_out_images, snapshot.hidden_ids, *snapshot.hidden_files.all())
+    key = "withheld", folder.batch, period, hash(known)
+    return indexes.get(snapshot, key, search, images=count, file_bytes=folder.recorded.size_bytes) or first
 
 
 def _left_out_files(snapshot: ChainSnapshot, summary: BatchSummary) -> frozenset[bytes]:

@@ -8,8 +8,10 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Any, Final
 
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.index.chain_index import Place
 from facechain.node.proofs.left_out_images import spread
 
 from .block_list import BlockList
@@ -52,6 +54,7 @@ class BlockStrip:
                     "time_ms": header.time_ms,
                     "previous": snapshot.header_at(oldest).header.previous.hex() if oldest else None,
                     "is_final": final_height is not None and header.height <= final_height,
+                    "is_withheld": bool(row.get("images")) and _publishes_nothing(snapshot, header.height),
                     "faces": list(islice(faces, FACES_OF_A_BLOCK)),
                 }
             )
@@ -65,6 +68,14 @@ def _split(row: Mapping[str, Any], final_height: int | None) -> Iterator[Mapping
         return
     for oldest, newest in ((final_height + 1, row["height"]), (row["oldest"], final_height)):
         yield {"height": newest, "oldest": oldest, "folded": newest - oldest + 1}
+
+
+def _publishes_nothing(snapshot: ChainSnapshot, height: int) -> bool:
+    chain = snapshot.chain
+    places = (
+        Place(height, at) for at, item in enumerate(chain.statements_at(height)) if item and item.header.batch
+    )
+    return all(snapshot.files.publication_at(chain, place) is not Publication.PUBLISHED for place in places)
 
 
 def _faces(snapshot: ChainSnapshot, objects: ImageFileStore | None, height: int) -> Iterator[dict[str, Any]]:

@@ -52,6 +52,9 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         checked = await context.reader.view(lambda found: check_proof(found, proof, upload))
     shown = _displayed_files(found, checked)
     held = await context.reader.run(lambda: {item.hex(): source_of(context.objects, item) for item in shown})
+    file_states = await context.reader.view(
+        lambda snapshot: {item.hex(): snapshot.files.state(snapshot.chain, item) for item in shown}
+    )
     signed = await _download_url(context, upload, found) if upload and found else None
     page = await show_page(
         request,
@@ -60,6 +63,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         proof=checked,
         saved=saved,
         held=held,
+        file_states=file_states,
         detection=found,
         signed=signed,
         regenerated=await _regenerate(request, result, image),

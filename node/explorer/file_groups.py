@@ -53,19 +53,21 @@ _GROUPS: Final = SizedCache[tuple[Path, int], tuple[FileGroup, ...]](16 * 2**20)
 _GROUPING: Final = threading.Lock()
 
 
-def groups_of(stored: StoredList, left_out: frozenset[bytes]) -> tuple[FileGroup, ...]:
-    """Return the groups of files in a stored file list, without the images whose hashes are in `left_out`.
+def groups_of(
+    stored: StoredList, images: frozenset[bytes], attachments: frozenset[bytes]
+) -> tuple[FileGroup, ...]:
+    """Return the groups of files in a stored file list, without the `images` and `attachments` with these hashes.
 
     The call blocks, and raises the errors of `StoredList`.
     """
-    key = stored.path, hash(left_out)
+    key = stored.path, hash((images, attachments))
     if (groups := _GROUPS.get(key)) is None:
         with _GROUPING:  # requests that arrive together share the work
             if (groups := _GROUPS.get(key)) is None:
                 groups = group_files(
                     file
                     for file in stored.files_and_shards()
-                    if not (file.is_image and file.digest in left_out)
+                    if file.digest not in (images if file.is_image else attachments)
                 )
                 paths = (file.path for group in groups for file in group.examples)
                 _GROUPS.put(key, groups, _FILE_BYTES + sum(4 * len(path) + _FILE_BYTES for path in paths))

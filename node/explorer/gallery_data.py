@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.combine_registrations import result_of
 from facechain.consensus.audit.model_terms import combined_terms
-from facechain.consensus.enums_and_permissions import Role, StageType
+from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.built_in_models import facts_of
@@ -182,6 +182,20 @@ class Gallery:
         return []
 
 
+def generators(snapshot: ChainSnapshot) -> list[CatalogueEntry]:
+    """Return the chain's models, newest first, without the placeholders that only carry a batch's terms."""
+
+    def is_placeholder(entry: CatalogueEntry, label: str) -> bool:
+        stored = snapshot.chain.statement(entry.id) if is_placeholder_model(label, b"") else None
+        return stored is not None and not any(Stage.decode(stored[1].payload).artifact)
+
+    return [
+        entry
+        for entry, label in reversed(snapshot.catalogue.models(snapshot))
+        if not is_placeholder(entry, label)
+    ]
+
+
 def clusters_in(records: Records) -> NDArray[np.uint16]:
     """Return the cluster of each of these records."""
     import numpy as np
@@ -236,7 +250,7 @@ def producers_view(
             last = next(reversed(role_periods(snapshot, key)[role.label]), {"predecessor": None, "end": None})
             grant = {"role": role.label, "held": entry.holds_at(snapshot.height + 1), **last}
             roles.setdefault(key, []).append(grant)
-    batches, models = (catalogue.counted(snapshot, kind) for kind in (0, StageType.TRAINING))
+    batches, models = catalogue.counted(snapshot, 0), Counter(entry.author for entry in generators(snapshot))
     rows = [
         {
             "key": key.hex(),

@@ -21,7 +21,7 @@ from facechain.node.index.catalogue import Catalogue, CatalogueEntry
 from facechain.node.proofs.key_names import names_of
 
 from .cluster_index import ClusterIndex, cluster_column, cluster_index, cluster_tiles
-from .gallery_data import Gallery, producers_view
+from .gallery_data import Gallery, generators, producers_view
 from .image_grid import Page as FacePage
 from .image_grid import add_revocation_status, face_view, paginate
 from .page_helpers import Page, show_page
@@ -136,13 +136,13 @@ def _cluster_page(
 
 async def models(request: web.Request) -> web.Response:
     """Show a page of generator models with their measurements, sample images and revocation status."""
-    context, catalogue = context_of(request), request.app[CATALOGUE]
-    number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
+    context, asked = context_of(request), query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
 
     def compute(snapshot: ChainSnapshot) -> dict[str, Any]:
-        found, page = _paged(partial(catalogue.newest, snapshot, StageType.TRAINING), MODELS_PER_PAGE, number)
-        shown = Gallery(snapshot, context.objects)
-        return page | {"models": [shown.model(entry) for entry in found]}
+        found = generators(snapshot)
+        number, pages, on_page = paginate(len(found), MODELS_PER_PAGE, asked)
+        cards = list(map(Gallery(snapshot, context.objects).model, found[on_page]))
+        return {"total": len(found), "number": number, "pages": pages, "models": cards}
 
     return await show_page(request, "models.html", **await context.reader.view(compute))
 

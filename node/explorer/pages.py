@@ -44,7 +44,7 @@ from .page_helpers import Page, as_page, network_page, node_url, peer_address, r
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
 from .role_history import role_periods
-from .search import FOUND_MAX, find, hash_digits, is_full_hash, pasted_hash, wanted_height
+from .search import FOUND_MAX, find, hash_digits, is_full_hash, pasted_name, wanted_height
 from .set_indexes import INDEXES, PageIndexes, SetIndexes
 from .set_parts import SetParts
 from .statement_page import LABELS, PAGE_MAX, statement
@@ -281,23 +281,26 @@ async def network(request: web.Request) -> web.Response:
 
 async def search(request: web.Request) -> web.Response:
     """Search for a height, name or hash. Redirect to a single result, or list several."""
-    wanted = pasted_hash(request.query.get("q", "")) or search_words(request).strip("\"'“”„‘’«» ")
+    context = context_of(request)
+    wanted = pasted_name(request.query.get("q", ""), context.node.chain.network_id) or search_words(request)
     if not wanted:
         return await show_page(request, "search.html", wanted="", found=[])
-    context = context_of(request)
     found = await find(context, wanted)
     # Anybody can give an image's hash as that of a model's weights, which must not hide that it is unregistered.
     is_unregistered = is_full_hash(wanted) and all(result.kind == "model" for result in found)
     if len(found) == 1 and not is_unregistered:
         return web.Response(status=303, headers={"Location": root_of(request) + found[0].page})
     asked = search_of(context.node)
-    missing = await context.reader.view(lambda snapshot: judge_missing(snapshot, asked))
+    missing, has_private = await context.reader.view(
+        lambda snapshot: (judge_missing(snapshot, asked), snapshot.catalogue.may_have_private(snapshot))
+    )
     response = await show_page(
         request,
         "search.html",
         wanted=wanted,
         found=found,
         missing=missing if is_unregistered else None,
+        may_be_encrypted=has_private and missing.result is Result.NOT_FOUND,
         height=wanted_height(wanted),
         is_short_hash=hash_digits(wanted) is not None and not is_full_hash(wanted),
         is_cut=len(found) >= FOUND_MAX,

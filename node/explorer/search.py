@@ -16,7 +16,7 @@ from facechain.node.api.views.accounts import role_entries
 from facechain.node.api.views.batch_parts import group_parts
 from facechain.node.api.views.data_sets import DataSetQuery, batch_ids, find_data_sets, pixel_hashes
 from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
-from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.catalogue import DIGITS_MIN, Catalogue
 from facechain.node.index.search_text import search_form
 from facechain.node.index.stage_index import shown_label
 from facechain.node.proofs.key_names import names_of
@@ -28,11 +28,16 @@ FOUND_MAX: Final = 20
 WEIGHTS_SEARCHED_MAX: Final = 1_000
 """The hashes of weights are not indexed, so only this many of the newest models are compared."""
 DIGITS: Final = 64
-DIGITS_MIN: Final = 6
-"""Minimum number of hex digits that count as an abbreviated hash in a search."""
 
 _HEIGHT: Final = re.compile(r"#?\d{1,3}([ ,.'’\u00a0\u202f]?\d{3})*|#?\d{1,19}")
-_HASH: Final = re.compile(rf"(0x|sha-?256[:=])?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?")
+_HASH: Final = re.compile(
+    r"\(?(0x|sha-?256[:=]|(?:key|batch|block|image|model|network|statement):?)?"
+    rf"([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?\)?"
+)
+_ADDRESS: Final = re.compile(
+    rf"(?:\S*/)?(?:(?:account|block|gallery|image|model|statement|thumbnail|v1/\w+)/([0-9a-f]{{{DIGITS}}})"
+    r"|(?:block|v1/blocks)/(\d+))(?:[/?#.]\S*)?"
+)
 _PASTED_HASH: Final = re.compile(rf"(?<![0-9a-f])[0-9a-f]{{{DIGITS}}}(?![0-9a-f])")
 
 
@@ -41,11 +46,12 @@ class SearchResult:
     """One search result: a block, statement, image, account or model."""
 
     kind: str
-    """The type of result, which is also its page's URL prefix: `block`, `statement`, `image`, `account` or `model`."""
+    """The type of result: `block`, `statement`, `image`, `account`, `model` or `network`."""
     name: str
     """The result's identifier: a block height, or a hash or key of 64 hex digits."""
     label: str = ""
-    """A model's name and version, or a data set's title."""
+    """A model's name and version, or a batch's title."""
+    is_published: bool = True
     author: str = ""
     """The key that registered a model or data set. Anyone may use any name, so it tells those of one name apart."""
     result: Result = Result.VERIFIED
@@ -54,7 +60,7 @@ class SearchResult:
     @property
     def page(self) -> str:
         """The URL of the result's page, relative to the site root."""
-        return f"{self.kind}/{self.name}"
+        return "about" if self.kind == "network" else f"{self.kind}/{self.name}"
 
 
 async def find(context: ApiContext, text: str) -> list[SearchResult]:
@@ -97,6 +103,8 @@ def _with_status(snapshot: ChainSnapshot, statuses: ImageStatuses, item: SearchR
 
 def _find_hashes(snapshot: ChainSnapshot, digits: str) -> list[SearchResult]:
     found = list(islice(_with_prefix(snapshot, digits), FOUND_MAX))
+    if not found and (network := snapshot.genesis.network_id.hex()).startswith(digits):
+        return [SearchResult(kind="network", name=network)]
     if found or len(digits) < PREFIX_DIGITS_MIN:
         return found
     groups = [SearchResult(kind="statement", name=group.hex()) for group in batch_ids(snapshot, digits)]
@@ -118,8 +126,14 @@ def _with_weights(snapshot: ChainSnapshot, digits: str) -> Iterator[SearchResult
             yield SearchResult(kind="model", name=entry.id.hex(), label=shown, author=entry.author.hex())
 
 
-def pasted_hash(text: str) -> str | None:
-    """Return the hash in the output of a tool such as `sha256sum`, or in `sha256:HASH`. A link is no such output."""
+def pasted_name(text: str, network: bytes) -> str | None:
+    """Return the hash or height in one of the explorer's addresses, or the hash in the output of a tool like `sha256sum`.
+
+    An address that names another `network` gives None, because the same id means something else here.
+    """
+    if address := _ADDRESS.fullmatch(text.strip().strip("\"'<>").lower()):
+        is_foreign = set(re.findall(r"[?&]network=(\w*)", address[0])) - {network.hex()}
+        return None if is_foreign else address[1] or f"block {address[2]}"
     found = [] if "://" in text else _PASTED_HASH.findall(text.lower())
     if not found:
         return None
@@ -134,7 +148,7 @@ def hash_digits(text: str) -> str | None:
 
 
 def is_full_hash(text: str) -> bool:
-    """Return whether a text is a whole hash. Only then does an empty result show that an image is not registered."""
+    """Return whether a text is a whole hash. Only then can an empty result show that an image is not registered."""
     return len(hash_digits(text) or "") == DIGITS
 
 
@@ -145,17 +159,24 @@ def wanted_height(text: str) -> int | None:
 
 
 def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
-    """Return the newest data sets that match the text and have one of its words in their title."""
+    """Return the newest data sets that match the text and have one of its words in their title.
+
+    They are followed by the private and unpublished batches whose title has all the words.
+    """
     if _names_a_hash(text):
         return []
     names, words = names_of(snapshot.chain, snapshot.state), search_form(text).split()
     found = find_data_sets(snapshot, names, DataSetQuery(words=text, limit=FOUND_MAX))
+    result = partial(SearchResult, kind="statement")
     return [
-        SearchResult(
-            kind="statement", name=entry.id.hex(), label=entry.title, author=entry.parts[0].author.hex()
-        )
+        result(name=entry.id.hex(), label=entry.title, author=entry.parts[0].author.hex())
         for entry in found.entries
         if entry.title and any(word in search_form(entry.title) for word in words)
+    ] + [
+        result(name=part.id.hex(), label=title, author=part.author.hex(), is_published=False)
+        for part, title in snapshot.catalogue.withheld_titled(
+            snapshot, text, limit=FOUND_MAX, text=snapshot.text
+        )
     ]
 
 

@@ -92,7 +92,7 @@ class GroupIndex(BlockIndex):
         elif item.stage is not None and (version := version_key(item.stage.details)):
             self._insert("versions", item.position, item.id, version, predecessor_in(item.stage.details))
 
-    def _upgrade(self) -> None:
-        super()._upgrade()
+    def _upgrade(self, found: int, /) -> None:
+        super()._upgrade(found)
         for statement in _VERSIONS_SCHEMA:
             self._rows(statement)

@@ -30,15 +30,16 @@ from facechain.node.store.errors import StoreError
 
 from .chain_index import ChainReader, Place
 
-FORMAT: Final = 3
+FORMAT: Final = 4
 """The version of the tables.
 
 A file whose version is in `UPGRADED_FORMATS` is upgraded. A file of any other version is rebuilt.
 """
-UPGRADED_FORMATS: Final = (1, 2)
+UPGRADED_FORMATS: Final = (1, 2, 3)
 """Older formats that can be upgraded in place.
 
-Both lack the table of batch versions. In format 1, the search texts also still have their accents.
+All lack the table of batches that are not published, and the first two that of batch versions. In format 1, the search
+texts also still have their accents.
 """
 BLOCKS_READ_MAX: Final = 1_000
 """If at most this many blocks are missing, a query reads them itself. That takes about a second."""
@@ -252,8 +253,8 @@ class BlockIndex:
     def _on_complete(self) -> None:
         """Do the work that needs the blocks in order. This is called whenever the last gap has closed."""
 
-    def _upgrade(self) -> None:
-        """Update the rows of a database whose version is in `UPGRADED_FORMATS`."""
+    def _upgrade(self, found: int, /) -> None:
+        """Update the rows of a database whose version, `found`, is in `UPGRADED_FORMATS`."""
 
     def _read_again(self, first: int, last: int) -> None:
         """Schedule the blocks from height `first` to `last` to be indexed again.
@@ -290,7 +291,7 @@ class BlockIndex:
             found = version_of(database)
             if found in UPGRADED_FORMATS:
                 with self._transaction():
-                    self._upgrade()
+                    self._upgrade(found)
                     self._rows(f"PRAGMA user_version = {FORMAT}")
             elif found not in {0, FORMAT}:
                 raise _OtherFormatError(f"it has format {found}, but this release writes {FORMAT}")

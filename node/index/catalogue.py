@@ -36,9 +36,14 @@ __all__ = ["Catalogue", "CatalogueEntry", "DataSetEntry", "FoundDataSets", "Publ
 FILES_SAMPLED: Final = 6
 """Number of a part's files from which its download size is estimated."""
 MODELS_KEPT: Final = 256
+DIGITS_MIN: Final = 6
+"""Fewest hex digits that count as the start of a hash or key in a search."""
 
 _NUMBER_MAX: Final = 2**63 - 1
 _DATA_SETS: Final = "SELECT number, id, parts, title, model_label, position FROM data_sets"
+_WITHHELD_SCHEMA: Final = "CREATE TABLE IF NOT EXISTS withheld (position INTEGER PRIMARY KEY, id, header, is_private, title, title_text)"
+"""The first parts of the private and the unpublished batches."""
+_FORMAT_WITH_VERSIONS: Final = 3
 _NOT_AMONG: Final = "position NOT IN (SELECT value FROM json_each(?))"
 _Condition = tuple[str, list[object]]
 """An SQL condition with its parameters."""
@@ -46,7 +51,7 @@ _Condition = tuple[str, list[object]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PublishedPart:
-    """A statement that registers published images."""
+    """A statement that registers images. Except in a search for withheld batches, they are published."""
 
     id: bytes
     author: bytes
@@ -103,12 +108,16 @@ class ShownText(Protocol):
     def data_set(self, entry: DataSetEntry) -> DataSetEntry:
         """Return a data set without its hidden text."""
 
+    def title(self, title: str | None, header: BatchHeader, parts: Iterable[bytes]) -> str | None:
+        """Return `title`, unless it is hidden."""
+
 
 class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     """A thread-safe index of the active chain's data sets, batches and stages, pruned ones included."""
 
-    TABLES: ClassVar[tuple[str, ...]] = ("published", "data_sets")
-    SCHEMA = """
+    TABLES: ClassVar[tuple[str, ...]] = ("published", "data_sets", "withheld")
+    SCHEMA = f"""
+        {_WITHHELD_SCHEMA};
         CREATE TABLE published (position INTEGER PRIMARY KEY, id UNIQUE, header, sample, title, model_label, is_new);
         CREATE INDEX published_new ON published (position) WHERE is_new;
         CREATE TABLE data_sets (
@@ -183,6 +192,24 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
             page = [self._resolved(self._entry(row)) for row in rows]
         return FoundDataSets(entries=list(map(text.data_set, page)), total=total, is_partial=bool(gap))
 
+    def withheld_titled(
+        self, snapshot: HasChain, words: str, *, limit: int, text: ShownText
+    ) -> list[tuple[PublishedPart, str]]:
+        """Return the newest private and unpublished batches whose shown title has all the `words`, with that title."""
+        wanted = [_utf8(word) for word in set(search_form(words).split())]
+        where = " AND ".join(["instr(title_text, ?)"] * len(wanted)) or "0"
+        query = f"SELECT position, id, header, title FROM withheld WHERE {where} ORDER BY 1 DESC LIMIT ?"  # noqa: S608
+        most = limit + len(list(text.hidden_ids()))
+        with self._partly(snapshot.chain):
+            rows = self._rows(query, *wanted, most)
+        found = ((_part(position, batch, header, b""), title) for position, batch, header, title in rows)
+        return [(part, title) for part, title in found if text.title(title, part.header, (part.id,))][:limit]
+
+    def may_have_private(self, snapshot: HasChain) -> bool:
+        """Return whether the chain has a private batch, or has blocks that are still to be indexed."""
+        with self._partly(snapshot.chain) as gap:
+            return bool(gap or self._rows("SELECT 1 FROM withheld WHERE is_private LIMIT 1"))
+
     def _hidden_by_operator(self, text: ShownText) -> set[int]:
         """Return the positions of the data sets whose parts the operator has all hidden."""
         query, hidden = "SELECT position, parts FROM data_sets WHERE first = ?", text.by_operator
@@ -190,16 +217,21 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         return {position for position, parts in rows if hidden.issuperset(_split(parts))}
 
     def _condition(self, word: str, names: Mapping[bytes, str], hidden: Iterable[bytes]) -> _Condition:
-        if PREFIX_DIGITS_MIN <= len(word) <= 2 * HASH_BYTES and not word.strip("0123456789abcdef"):
-            # A title that quotes an id must not turn up beside the data set that has this id.
+        by_id, bounds = "0", list[object]()
+        if DIGITS_MIN <= len(word) <= 2 * HASH_BYTES and not word.strip("0123456789abcdef"):
             by_id = "(id BETWEEN ? AND ? OR first BETWEEN ? AND ? OR author BETWEEN ? AND ?)"
-            bounds: list[object] = [*id_range(word)] * 3
-            if self._rows(f"SELECT 1 FROM data_sets WHERE {by_id} LIMIT 1", *bounds):  # noqa: S608
+            bounds += id_range(word) * 3
+            # A title that quotes an id must not turn up beside the data set that has this id.
+            query = f"SELECT 1 FROM data_sets WHERE {by_id} LIMIT 1"  # noqa: S608
+            if len(word) >= PREFIX_DIGITS_MIN and self._rows(query, *bounds):
                 return by_id, bounds
         authors = [key for key, name in names.items() if word in name]
         in_model = "instr(model_text, ?) AND hex(model) NOT IN (SELECT value FROM json_each(?))"
-        sql = f"(instr(title_text, ?) OR {in_model} OR author IN ({', '.join('?' * len(authors))}))"
-        return sql, [_utf8(word), _utf8(word), json.dumps([item.hex().upper() for item in hidden]), *authors]
+        sql = (
+            f"(instr(title_text, ?) OR {in_model} OR author IN ({', '.join('?' * len(authors))}) OR {by_id})"
+        )
+        hidden_json = json.dumps([item.hex().upper() for item in hidden])
+        return sql, [_utf8(word), _utf8(word), hidden_json, *authors, *bounds]
 
     def _matching_only_hidden_title(
         self, words: Iterable[str], names: Mapping[bytes, str], hidden: Iterable[bytes], text: ShownText
@@ -243,27 +275,33 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     def _add(self, chain: ChainReader, item: IndexedStatement, /) -> None:
         super()._add(chain, item)
         batch = item.header.batch
-        if batch is None or not batch.public:
+        if batch is None:
             return
         if batch.model not in self._models:
             put_bounded(self._models, batch.model, _stage(chain, batch.model), MODELS_KEPT)
         model = self._models[batch.model]
-        if model is not None and is_unpublished(model.details):
+        if not batch.public or (model is not None and is_unpublished(model.details)):
+            if not batch.part_index:
+                title = _title(chain, batch)
+                facts = (item.header.encode(), not batch.public, title, _searched(title))
+                self._insert("withheld", item.position, item.id, *facts)
             return
         shown = (_title(chain, batch), None if model is None else label_of(model))
-        facts = (item.header.encode(), _sample(item.records))
-        self._insert("published", item.position, item.id, *facts, *shown, batch.part_count > 1)
+        sampled = (item.header.encode(), _sample(item.records))
+        self._insert("published", item.position, item.id, *sampled, *shown, batch.part_count > 1)
         if batch.part_count == 1:
             self._list(item.position, item.id, (item.id,), item.header, shown)
 
-    def _upgrade(self) -> None:
-        super()._upgrade()
-        for position, *shown in self._rows("SELECT position, title, model_label FROM data_sets"):
-            query = "UPDATE data_sets SET title_text = ?, model_text = ? WHERE position = ?"
-            self._rows(query, *map(_searched, shown), position)
-        # The stored index may lack versions that are registered on the chain.
-        query = "SELECT min(position), max(position) FROM entries WHERE type = ?"
-        ((first, last),) = self._rows(query, StageType.CLUSTERING)
+    def _upgrade(self, found: int, /) -> None:
+        super()._upgrade(found)
+        self._rows(_WITHHELD_SCHEMA)
+        unread = "type = 0 AND position NOT IN (SELECT position FROM published)"
+        if found < _FORMAT_WITH_VERSIONS:
+            unread += f" OR type = {StageType.CLUSTERING:d}"
+            for position, *shown in self._rows("SELECT position, title, model_label FROM data_sets"):
+                query = "UPDATE data_sets SET title_text = ?, model_text = ? WHERE position = ?"
+                self._rows(query, *map(_searched, shown), position)
+        ((first, last),) = self._rows(f"SELECT min(position), max(position) FROM entries WHERE {unread}")  # noqa: S608
         if first is not None:
             self._read_again(place_at(first).height, place_at(last).height)
 
@@ -351,7 +389,7 @@ def _part(position: int, statement: bytes, encoded: bytes, sample: bytes) -> Pub
 
 def _matches(entry: DataSetEntry, word: str, names: Mapping[bytes, str]) -> bool:
     first = entry.parts[0]
-    if len(word) >= PREFIX_DIGITS_MIN and any(
+    if len(word) >= DIGITS_MIN and any(
         key.hex().startswith(word) for key in (entry.id, first.id, first.author)
     ):
         return True

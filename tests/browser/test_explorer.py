@@ -195,10 +195,22 @@ async def test_batch_page_shows_images_on_the_first_screen(browser: Browser, tmp
             assert box["y"] + box["height"] < 560
 
 
+async def test_filters_show_the_page_that_back_returns_to(browser: Browser) -> None:
+    async with serve() as served, browse(browser) as (context, _):
+        told = await register(served.node)
+        page = await context.new_page()
+        await page.goto(f"{served.server.url}/statement/{told.batch.id.hex()}")
+        await page.select_option("select[name=cluster]", index=1)
+        async with page.expect_navigation():
+            await page.click("form.filters button")
+        await page.go_back()
+        await expect(page.locator("select[name=cluster]")).to_have_value("")
+
+
 async def look_up(page: Page, data: bytes) -> str:
     """Choose a picture and return what is said of it."""
     await page.set_input_files("#picture", FilePayload(name="a.png", mimeType="image/png", buffer=data))
-    await page.wait_for_function("() => /registered here/.test(document.getElementById('exact').textContent)")
+    await page.wait_for_function("() => /exact image/.test(document.getElementById('exact').textContent)")
     return await page.locator("#exact").inner_text()
 
 
@@ -213,6 +225,10 @@ async def test_image_is_looked_up_by_hash_and_uploaded_only_on_click(browser: Br
             opened.save(again := io.BytesIO(), "PNG", compress_level=0)
         assert file_hash(again.getvalue()) != told.pictures[0].file_hash
         assert "is registered here as AI-generated" in await look_up(page, again.getvalue())
+        await served.node.put(SUBMITTER, Retract(target=told.batch.id, record=1, reason="flawed"))
+        await served.node.seal()
+        said = await look_up(page, told.pictures[1].data)
+        assert said.startswith("The registration of this exact image was withdrawn.")
         stranger = make_picture(900, side=64).data
         assert "is not registered here" in await look_up(page, stranger)
         for length in (55, 56, 63, 64, 1000):  # where SHA-256 pads differently

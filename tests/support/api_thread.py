@@ -73,6 +73,10 @@ class ApiThread:
         """Seal blocks from the mempool."""
         self._call(self.node.seal(count))
 
+    def put(self, key, payload) -> None:
+        """Sign a statement, and put it into the mempool."""
+        self._call(self.node.put(key, payload))
+
     def block_hash(self, height: int) -> bytes:
         """Return the hash of an active block."""
         return self.node.chain.tree.active[height].hash

@@ -35,10 +35,11 @@ def path_hash(request: web.Request, name: str) -> bytes:
     return read_hash(request.match_info[name], name)
 
 
-def read_uint(text: str, what: str, *, maximum: int = UINT_MAX) -> int:
-    """Parse a decimal integer from 0 to `maximum`. Raises `ApiProblem` 400, naming the parameter `what`."""
-    if not (text.isascii() and text.isdigit() and len(text) <= len(str(maximum)) and int(text) <= maximum):
-        raise bad_request(what, expected=f"a whole number from 0 to {maximum}", got=text[:80])
+def read_uint(text: str, what: str, *, maximum: int = UINT_MAX, minimum: int = 0) -> int:
+    """Parse a decimal integer within these limits. Raises `ApiProblem` 400, naming the parameter `what`."""
+    is_number = text.isascii() and text.isdigit() and len(text) <= len(str(maximum))
+    if not (is_number and minimum <= int(text) <= maximum):
+        raise bad_request(what, expected=f"a whole number from {minimum} to {maximum}", got=text[:80])
     return int(text)
 
 
@@ -46,12 +47,8 @@ def query_uint(
     request: web.Request, name: str, default: int, *, maximum: int = UINT_MAX, minimum: int = 0
 ) -> int:
     """Parse an integer query parameter, or return `default` if it is absent."""
-    value = optional_uint(request, name, maximum=maximum)
-    if value is None:
-        return default
-    if value < minimum:
-        raise bad_request(name, expected=f"{minimum} to {maximum}", got=value)
-    return value
+    text = request.query.get(name)
+    return default if text is None else read_uint(text, name, maximum=maximum, minimum=minimum)
 
 
 def optional_uint(request: web.Request, name: str, *, maximum: int = UINT_MAX) -> int | None:

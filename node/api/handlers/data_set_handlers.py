@@ -43,7 +43,7 @@ def link_to(request: web.Request, batch: bytes) -> BatchLink:
 
 def search_words(request: web.Request) -> str:
     """Return the query parameter `q`, or the batch's id if it is a link. Raises `ApiProblem` 400 if it is too long."""
-    words = request.query.get("q", "").strip()
+    words = request.query.get("q", "").strip().strip("\"'“”„‘’«» ")
     with suppress(ValueError):
         link = parse_link("".join(words.split()))  # a PDF breaks a link into lines
         if link.network in {None, context_of(request).node.chain.genesis.network_id}:

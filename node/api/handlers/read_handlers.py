@@ -215,7 +215,11 @@ async def get_blocks(request: web.Request) -> web.Response:
 
 def read_block_name(text: str) -> int | bytes:
     """Parse a block height or a block hash. Raises `ApiProblem` 400 if the text is neither."""
-    return int(text) if _DIGITS.fullmatch(text) else read_hash(text, "block")
+    if _DIGITS.fullmatch(text):
+        return int(text)
+    with suppress(ApiProblem):
+        return read_hash(text, "block")
+    raise bad_request("block", expected="a height, or a hash of 64 hex digits", got=text[:80])
 
 
 async def get_block(request: web.Request) -> web.Response:

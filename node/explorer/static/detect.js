@@ -94,7 +94,8 @@ async function pixelHash(file) {
 
 async function lookUp(file) {
   if (file.size > BYTES_MAX) throw new Error("too large to be registered");
-  const hashes = [await pixelHash(file).catch(() => null), await hash(new Uint8Array(await file.arrayBuffer()))].filter(Boolean);
+  const pixels = await pixelHash(file).catch(() => null);
+  const hashes = [pixels, await hash(new Uint8Array(await file.arrayBuffer()))].filter(Boolean);
   const root = document.documentElement.dataset.root;
   const answer = await fetch(`${root}v1/look-ups`, {
     method: "POST",
@@ -102,7 +103,7 @@ async function lookUp(file) {
     body: JSON.stringify({ hashes }),
   });
   if (!answer.ok) throw new Error(answer.statusText);
-  return (await answer.json()).images.find((image) => image.claims > 0);
+  return { found: (await answer.json()).images.find((image) => image.claims > 0), knowsPixels: pixels !== null };
 }
 
 // The words for each value of `registered_as`, which is null if the node has pruned the registration.
@@ -113,6 +114,16 @@ const KINDS = {
   "covered-faces": "a photograph with covered faces",
 };
 
+function describe(found, knowsPixels) {
+  // The file's own hash misses an image of an encrypted batch, and one that was saved again.
+  if (!found && !knowsPixels) return "This file was not found by its hash, and your browser cannot look up its pixels. Check it to find out.";
+  if (!found) return "This exact image is not registered here. It may still be an edited copy or carry a mark, so check it to find out.";
+  if (found.result === "withdrawn") return "The registration of this exact image was withdrawn. Check it to see why. ";
+  if (found.result === "disputed") return "The registration of this exact image is disputed. Check it to see why. ";
+  const kind = KINDS[found.registered_as];
+  return `This exact image is registered here${kind ? ` as ${kind}` : ""}. Check it to see who registered it. `;
+}
+
 for (const form of document.querySelectorAll("form[data-detect]")) {
   const input = form.querySelector("input[type=file]");
   const said = form.querySelector("[role=status]");
@@ -122,17 +133,13 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
     if (!file || /\.(fcproof|fcabsence|json)$/i.test(file.name)) return;
     said.textContent = "Looking up the image by its hash…";
     try {
-      const found = await lookUp(file);
+      const { found, knowsPixels } = await lookUp(file);
       if (file !== input.files[0]) return;
-      const kind = KINDS[found?.registered_as];
-      const registered = kind ? `registered here as ${kind}` : "registered here";
-      said.textContent = found
-        ? `This exact image is ${registered}. Check it to see who registered it. `
-        : "This exact image is not registered here. It may still be an edited copy or carry a mark, so check it to find out.";
+      said.textContent = describe(found, knowsPixels);
       if (found && !("detectOnly" in document.documentElement.dataset)) {
         const link = document.createElement("a");
         link.href = `${document.documentElement.dataset.root}image/${found.hash}`;
-        link.textContent = found.result === "verified" ? "See the registration" : `See the registration (${found.headline})`;
+        link.textContent = "See the registration";
         said.append(link);
       }
     } catch {

@@ -55,6 +55,11 @@ const root = document.documentElement.dataset.root;
   for (const hint of document.querySelectorAll("[data-drop-hint]")) hint.hidden = false;
 }
 
+// After Back, a browser shows what was chosen in a form, and not the filters of the page that it returns to.
+addEventListener("pageshow", ({ persisted }) => {
+  if (persisted) document.querySelector("form.filters")?.reset();
+});
+
 // Behind a proxy, only the browser knows the address that a command must name.
 for (const place of document.querySelectorAll("[data-node-url], [data-link-node]")) {
   const { origin, pathname } = new URL(root, location.href);

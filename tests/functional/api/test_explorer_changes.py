@@ -76,8 +76,10 @@ async def test_revocation_shows_its_own_block_and_reason():
         await served.node.seal(2)
         account = await served.page(f"/account/{SUBMITTER.public.hex()}")
         assert "left the project" in account
-        for page in (account, await served.page("/network")):
+        lists = [await served.page("/network"), await served.page("/producers")]
+        for page in (account, *lists):
             assert 'block/3">block 3</a>, on <time' in page
+        assert [page.count("revoked") for page in lists] == [1, 1]
 
 
 async def test_rotated_key_and_its_successor_link_to_each_other():
@@ -86,6 +88,6 @@ async def test_rotated_key_and_its_successor_link_to_each_other():
         await served.node.seal()
         for path in ("/producers", "/network", f"/account/{SUBMITTER.public.hex()}"):
             page = await served.page(path)
-            assert f'account/{STRANGER.public.hex()}"' in page.partition("rotated to")[2], path
+            assert f'account/{STRANGER.public.hex()}"' in page.partition("rotated")[2], path
             assert "revoked" not in page, path
         assert f'account/{SUBMITTER.public.hex()}"' in await served.page(f"/account/{STRANGER.public.hex()}")

@@ -7,7 +7,8 @@ import shlex
 from hashlib import sha256
 from pathlib import Path
 from urllib.parse import urljoin
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
+from zipfile import ZipFile
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -15,14 +16,16 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import ImageDataset
+from facechain.consensus.payloads import Checkpoint
+from facechain.media.dataset.link import parse_link
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import hide
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api import TOKEN, bearer, register, serve
 from support.api_thread import ApiThread
-from support.chain import make_genesis
-from support.commands import output
-from support.folder_trees import download_zip, image, write_tree
+from support.chain import ADMIN, make_genesis
+from support.commands import output, report
+from support.folder_trees import download_zip, image, write_tree, zipped
 from support.submitting import PAST_MS, submit
 
 IMAGES = {
@@ -134,6 +137,107 @@ def test_image_opened_from_a_version_shows_that_version(link, capsys):
         assert f"<dt>Version</dt><dd>{version}" in page
     for listing in ("datasets", "gallery"):
         assert "version 1, replaced" in get(urljoin(link, f"../{listing}"))
+
+
+class Site:
+    """A node whose pages a stranger reads, with nothing but its token."""
+
+    def __init__(self, node, hidden):
+        self.node, self.hidden = node, hidden
+
+    def get(self, url):
+        with urlopen(Request(urljoin(self.node.url, url), headers=bearer(self.node.token))) as response:
+            return response.read()
+
+    def make_final(self):
+        tip = self.node.node.chain.tree.tip
+        self.node.put(ADMIN, Checkpoint(height=tip.height, block_hash=tip.hash))
+        self.node.seal()
+
+    def unzip(self, link):
+        with ZipFile(
+            io.BytesIO(self.get(f"/v1/batches/{parse_link(link).batch.hex()}/dataset.zip"))
+        ) as archive:
+            archive.extractall("FOLDER")
+            return [name for name in archive.namelist() if not name.startswith("facechain.")]
+
+
+@pytest.fixture(params=["open", "closed"])
+def site(request, tmp_path, monkeypatch, data_dir):
+    monkeypatch.chdir(tmp_path)
+    objects, genesis = tmp_path / "objects", make_genesis(heartbeat_ms=0, time_ms=PAST_MS)
+    write_document(data_dir / "genesis.json", GenesisDocument.of(genesis))
+    folders = ImageFolders.at(objects, fetched_bytes=0, hidden=tmp_path / "hidden")
+    with ApiThread(genesis, objects=objects, images=folders, read_token=request.param == "closed") as node:
+        node.node.blocks_after_submit = 1
+        monkeypatch.setenv("FACECHAIN_API", node.url)
+        monkeypatch.setenv("FACECHAIN_API_TOKEN", node.token)
+        yield Site(node, tmp_path / "hidden")
+
+
+@pytest.fixture
+def paste(site, silent, monkeypatch, capsys):
+    """Run every command of a page in its order, as a stranger, and return each one's output by its first word."""
+
+    def run_all(url):
+        page, printed_by = site.get(url).decode(), {}
+        samples = re.findall(r'class="command"><code[^>]*>(facechain .*?)</code>', page, re.DOTALL)
+        with monkeypatch.context() as stranger:
+            stranger.setenv("FACECHAIN_API", silent)
+            stranger.setenv("FACECHAIN_DATA_DIR", "stranger")
+            for sample in samples:
+                words = shlex.split(html.unescape(re.sub("<.*?>", "", sample)))[1:]
+                assert run(words) == 0, (words, capsys.readouterr())
+                printed_by[words[0]] = report(capsys)
+        assert all(("--api" in text) == site.node.config.read_token for text in samples if " fetch " in text)
+        return printed_by
+
+    return run_all
+
+
+@pytest.mark.parametrize("check", ["audit", "verify"])
+def test_every_command_of_a_sets_page_works(site, paste, capsys, check):
+    link = publish(capsys, "set", FILES)
+    if check == "verify":
+        site.make_final()
+    site.unzip(link)
+    assert list(paste(link)) == ["fetch", check]
+
+
+def test_commands_work_and_count_the_images_after_the_file_list_was_erased(site, paste, capsys):
+    link = publish(capsys, "set", FILES)
+    output(capsys, "erase", "set/faces/train/0.png", "--key", "sam", "--wait", "1")
+    output(capsys, "erase", link, "--attachments", "--key", "sam", "--wait", "1", "--yes")
+    site.make_final()
+    assert sum(name.endswith(".png") for name in site.unzip(link)) == 3
+    assert "3 of the 4 registered images are here" in paste(link)["verify"]
+
+
+def test_commands_add_the_proof_to_shards_that_come_without_it(site, paste, capsys):
+    shards = {"part-0.zip": zipped(IMAGES)}
+    link = publish(capsys, "set", shards, "--no-objects", "--yes")
+    site.make_final()
+    write_tree("FOLDER", shards)
+    assert list(paste(link)) == ["fetch", "verify"]
+
+
+@pytest.mark.parametrize("site", ["open"], indirect=True)
+@pytest.mark.parametrize("notes", [3, 300])
+def test_page_counts_the_files_of_the_zip_and_says_why_some_are_left_out(site, paste, capsys, notes):
+    texts = {f"notes/{number:03}.txt": b"%d" % number for number in range(notes)}
+    copies = {"previews/0.png": IMAGES["faces/train/0.png"], "previews/1.png": IMAGES["faces/train/1.png"]}
+    link = publish(capsys, "set", FILES | texts | copies, "--attach", "previews", "--yes")
+    assert "left out" not in site.get(link).decode()
+    signed = ("--key", "sam", "--wait", "1", "--yes")
+    output(capsys, "erase", "set/faces/train/0.png", *signed)
+    output(capsys, "retract", "set/faces/train/1.png", "--reason", "blurred", *signed)
+    hide(site.hidden, sha256(b"%d" % (notes - 1)).digest())
+    page, files = html.unescape(site.get(link).decode()), site.unzip(link)
+    assert f'Files <span class="soft">{len(files)}</span>' in page
+    assert f"These include {len(files) - 2} attachments" in page
+    assert "left out: 1 erased, 1 hidden by this node's operator, 1 withdrawn" in page
+    assert "previews/" not in page
+    assert "audit" in paste(link)
 
 
 async def test_node_with_a_token_says_where_it_goes_and_never_shows_it():

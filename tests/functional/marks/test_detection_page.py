@@ -180,6 +180,20 @@ async def signed_answer(served: Served, image: bytes) -> bytes:
     return base64.b64decode(re.findall('application/json;base64,([^"]+)', (await ask(served, image))[1])[0])
 
 
+async def test_withdrawal_is_the_first_thing_said_of_an_image_and_of_its_copy() -> None:
+    async with serve() as served:
+        told = await register(served.node)
+        await served.node.put(SUBMITTER, Retract(target=told.batch.id, record=0, reason="flawed"))
+        await served.node.seal()
+        for picture, which in ((told.pictures[0], "this"), (altered(told.pictures[0]), "a matching")):
+            answer = answer_of((await ask(served, picture.data))[1])
+            said = re.sub("<.*?>", "", answer).strip()
+            assert said.startswith(f"The registration of {which} image was withdrawn.")
+            assert "not on this node" not in answer
+        page = await served.page(f"/image/{told.pictures[0].pixel_hash.hex()}")
+        assert re.search(r"<h1>Image\s*<[^>]*>withdrawn<", page)
+
+
 async def test_signed_answer_alone_is_out_of_date_once_its_image_is_withdrawn() -> None:
     async with serve() as served:
         collection = await register(served.node)

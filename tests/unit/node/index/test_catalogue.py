@@ -136,6 +136,20 @@ def test_file_of_the_earlier_format_is_upgraded_and_keeps_its_rows(tmp_path):
                 assert [entry.title for entry in found.entries] == ["Montréal"]
 
 
+def test_upgrade_finds_the_private_batches_and_reads_nothing_else_again(tmp_path):
+    builder, path = ChainBuilder(make_genesis()), tmp_path / "index"
+    state = ActiveChain.open(MemoryStore(), builder.genesis)
+    for is_public in (True, False, True):
+        block = builder.mine([builder.batch(SUBMITTER, public=is_public)])
+        state.accept_block(block, now_ms=block.header.time_ms)
+    for is_upgraded in (False, True):
+        with state.snapshot() as chain, kept_in(path) as catalogue:
+            assert catalogue._highest_gap() == (range(2, 3) if is_upgraded else range(0))
+            assert catalogue.may_have_private(SimpleNamespace(chain=chain))
+        with closing(sqlite3.connect(path)) as database:
+            database.executescript("DROP TABLE withheld; PRAGMA user_version = 3")
+
+
 def test_upgrade_finds_the_versions_that_the_earlier_release_passed_over(tmp_path):
     builder, path, old = ChainBuilder(make_genesis()), tmp_path / "index", seed("predecessor")
     stage = builder.statement(SUBMITTER, make_stage(StageType.CLUSTERING, replaces=old.hex()))
