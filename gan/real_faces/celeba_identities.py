@@ -38,7 +38,9 @@ def read_identity_list(file: File, rules: ReadingRules) -> dict[str, str]:
 
 def _by_headings(file: File, rules: ReadingRules) -> list[tuple[str, str]]:
     rows = read_file_table(file, PERSON_COLUMNS, rules)
-    cells = ((row.file(rules), _NUMBER.fullmatch(row.value(PERSON_COLUMNS))) for row in rows or ())
+    cells = (
+        (row.file(rules.file_column), _NUMBER.fullmatch(row.value(PERSON_COLUMNS))) for row in rows or ()
+    )
     return [(image, number[1]) for image, number in cells if image and number]
 
 

@@ -18,8 +18,9 @@ import numpy as np
 from facechain.gan.base.errors import DatasetError
 from facechain.media.faces.alignment import Array, Placement
 from facechain.media.faces.crop_geometry_and_attributes import AGE_GROUPS
+from facechain.media.files.label_csv import CsvRow
 
-from .csv_tables import CsvRow, read_table
+from .csv_tables import read_table
 from .decode_image import Pixels, decode_image
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files, rules_that_list

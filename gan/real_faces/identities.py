@@ -15,8 +15,10 @@ from enum import StrEnum
 from pathlib import PurePosixPath
 from typing import Final
 
+from facechain.media.files.label_csv import CsvRow, split_cell_lines
+
 from .celeba_identities import read_identity_list
-from .csv_tables import CsvRow, first_line, read_file_table, split_cell_lines
+from .csv_tables import first_line, read_file_table
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
 from .label_path_matching import (
     PERSON_COLUMNS,
@@ -134,7 +136,7 @@ class IdentityResolver:
         named, placeholders = [], []
         split = set(split_cell_lines(rows, PERSON_COLUMNS))
         for row in rows:
-            image, who = row.file(self._rules), row.value(PERSON_COLUMNS)
+            image, who = row.file(self._rules.file_column), row.value(PERSON_COLUMNS)
             if row.line in split:
                 who = ""
             elif who and is_placeholder(who):

@@ -5,9 +5,8 @@ used.
 """
 
 import re
-from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from facechain.system.files.file_names import comparable_path
@@ -130,32 +129,51 @@ def _fill_from_rows[Value: Hashable](
     are in `ignored` are not used.
     """
     folder = comparable_path(folder) + "/" if folder else ""
-    rows: dict[str, list[tuple[str, Value]]] = defaultdict(list)
+    rows = _PathEnds[Value]()
     for path, value in table.paths():
         if path not in ignored:
             row = comparable_path(path.removeprefix(table.folder))
             for spelling in {row, _without_suffix(row)}:
-                rows[_file_name(spelling)].append((spelling, value))
+                rows.add(spelling, value)
     for number, path in enumerate(paths):
-        spelling = comparable_path(path)
-        if found[number] is None and spelling.startswith(folder):
+        if found[number] is None and (spelling := comparable_path(path)).startswith(folder):
             inside = spelling.removeprefix(folder)
-            own = _unique_match(rows, inside)
-            found[number] = _unique_match(rows, _without_suffix(inside)) if own is None else own
+            own = rows.unique_match(inside)
+            found[number] = rows.unique_match(_without_suffix(inside)) if own is None else own
 
 
-def _unique_match[Value: Hashable](rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
-    """Look up the label of the image at `path` in table rows that are grouped by file name.
+@dataclass(slots=True)
+class _PathEnds[Value: Hashable]:
+    """A tree of the rows' paths, read from the file's name upwards, so that a lookup never scans the rows."""
 
-    A row matches if one of the two paths ends with the other. Returns None if no row matches, or if the
-    matching rows disagree.
-    """
-    values = {
-        value
-        for row, value in rows.get(_file_name(path), ())
-        if f"/{path}".endswith(f"/{row}") or f"/{row}".endswith(f"/{path}")
-    }
-    return values.pop() if len(values) == 1 else None
+    longer: dict[str, _PathEnds[Value]] = field(default_factory=dict)
+    ending: tuple[Value, ...] = ()
+    """The values of the rows whose whole path leads here. Two are enough to show a disagreement."""
+    passing: tuple[Value, ...] = ()
+    """Likewise, of the rows whose path ends with the names that lead here."""
+
+    def add(self, path: str, value: Value) -> None:
+        end = self
+        for name in reversed(path.split("/")):
+            end = end.longer.get(name) or end.longer.setdefault(name, _PathEnds())
+            end.passing = _with(end.passing, value)
+        end.ending = _with(end.ending, value)
+
+    def unique_match(self, path: str) -> Value | None:
+        """Return the value of the rows whose path ends with `path`, or is an end of it. None if they disagree."""
+        end, values = self, set[Value]()
+        for name in reversed(path.split("/")):
+            if name not in end.longer:
+                break
+            end = end.longer[name]
+            values.update(end.ending)
+        else:
+            values.update(end.passing)
+        return values.pop() if len(values) == 1 else None
+
+
+def _with[Value](values: tuple[Value, ...], value: Value) -> tuple[Value, ...]:
+    return values if len(values) > 1 or value in values else (*values, value)
 
 
 def _file_name(path: str) -> str:

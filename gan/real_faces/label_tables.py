@@ -5,7 +5,6 @@ A table is named `metadata` or `labels`, and is CSV or JSON Lines. Each column g
 """
 
 import io
-import json
 import math
 import re
 from collections import Counter, defaultdict
@@ -16,13 +15,18 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from facechain.gan.base.errors import DatasetError
-from facechain.media.files.file_columns import LABEL_TABLE_NAME, file_column
-from facechain.media.formats.identification import IMAGE_SUFFIXES
+from facechain.media.files.file_columns import LABEL_TABLE_NAME, file_column, is_metadata_table
+from facechain.media.files.label_csv import (
+    check_row_lengths,
+    is_image_name,
+    under_headings,
+    without_row_names,
+)
 from facechain.system.errors import FileRejected
 from facechain.system.files.text_decoding import decode_text
-from facechain.system.files.text_tables import SAMPLE_BYTES, json_rows, read_csv, typed_column
+from facechain.system.files.text_tables import SAMPLE_BYTES, json_rows, of_one_type, read_csv, shows_decimal_commas, typed_column
 
-from .csv_tables import MAX_TABLE_BYTES, first_line, read_table, read_text, split_cell_lines
+from .csv_tables import MAX_TABLE_BYTES, first_line, open_table, read_text
 from .ingest_statistics import IngestStatistics
 from .label_path_matching import PERSON_COLUMNS, TableValues, match_tables, names_any
 from .list_files import File
@@ -114,6 +118,8 @@ class LabelTables:
         columns: dict[str, list[object]] = {name: [None] * len(paths) for name in self._names}
         unlisted = set(range(len(paths)) if self._tables else ())
         unmatched = dict(self._tables)
+        origins = {name: [""] * len(paths) for name in self._names}
+        disputes: dict[tuple[str, str], DatasetError] = {}
         for table, row, index in self._matches(paths):
             unlisted.discard(index)
             unmatched.pop(table, None)
@@ -123,7 +129,17 @@ class LabelTables:
                         self._problems["labels that override an earlier label for the same image"].append(
                             f"{name!r} in {table} line {row.line}"
                         )
-                    columns[name][index] = value
+                        other = origins[name][index]
+                        if other != table and is_metadata_table(other) == is_metadata_table(table):
+                            disputes.setdefault(
+                                (other, table),
+                                DatasetError(
+                                    f"{other} and {table} line {row.line} disagree about {name!r} of {paths[index]}",
+                                    advice="correct or remove one of the tables",
+                                ),
+                            )
+                    columns[name][index], origins[name][index] = value, table
+        self._unusable += disputes.values()
         self._unusable += (
             DatasetError(
                 f"{table} does not match any image: it lists {rows[0].file[:80]!r}, but the images have names such as {paths[0]!r}",
@@ -138,7 +154,7 @@ class LabelTables:
             if places
         )
         return {
-            name: _of_one_type(values) for name, values in columns.items() if values.count(None) < len(values)
+            name: of_one_type(values) for name, values in columns.items() if values.count(None) < len(values)
         }
 
     def _matches(self, paths: Sequence[str]) -> Iterator[tuple[str, _Row, int]]:
@@ -148,7 +164,8 @@ class LabelTables:
         for index, path in enumerate(map(PurePosixPath, paths if self._tables else ())):
             for folder in folders.intersection(path.parents):
                 below[folder][str(path.relative_to(folder))] = index
-        for table, rows in self._tables.items():
+        # Later rows override earlier ones, and a metadata table outranks the others.
+        for table, rows in sorted(self._tables.items(), key=lambda item: is_metadata_table(item[0])):
             images = below[PurePosixPath(table).parent] or below[PurePosixPath()]
             files = TableValues(folder="", values={row.file: row.file for row in rows})
             found = match_tables([files], list(images))
@@ -188,7 +205,7 @@ def _listed_files(file: File) -> set[str] | None:
     named = {str(row[column]) for row in rows if (column := file_column(row))}
     cells = {cell.strip() for cell in re.split(r'[,;|"\t\n]', text)}
     return {name for name in named if "." not in name} | {
-        cell for cell in named | cells if PurePosixPath(cell).suffix.lower() in IMAGE_SUFFIXES
+        cell for cell in named | cells if is_image_name(cell)
     }
 
 
@@ -218,10 +235,10 @@ def _finite(text: str) -> float | None:
 
 
 def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
-    rows = list(
-        read_table(file, lambda names: file_column(names) is not None and len(names - {""}) > 1) or ()
-    )
-    headings = Counter(filter(None, rows[0].headings if rows else ()))
+    table = open_table(file, lambda names: file_column(names) is not None and len(names - {""}) > 1)
+    if table is None:
+        return
+    headings = Counter(filter(None, table.headings))
     if len(headings) > MAX_COLUMNS + 1:
         raise DatasetError(
             f"{file.path} has {len(headings):,} columns; the limit is {MAX_COLUMNS}",
@@ -229,29 +246,16 @@ def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
         )
     if twice := [name for name, count in headings.items() if count > 1]:
         raise DatasetError(f"{file.path} has two columns named {twice[0]!r}", advice="rename one of them")
-    # A decimal comma or R's row names shift every row alike, so even numbers must not lie beyond the header.
-    too_long = [row.line for row in rows if any(row.beyond_header)]
-    if split := too_long or split_cell_lines(rows, PERSON_COLUMNS):
-        raise DatasetError(
-            f"{file.path} line {split[0]} has more cells than the table has columns",
-            advice='put quotes around values that contain a comma, as in "Lee, Ann" or "0,25", and give every '
-            "column a heading",
-        )
+    try:
+        lines = without_row_names(table)
+        check_row_lengths(file.path, table.headings, lines, PERSON_COLUMNS)
+    except FileRejected as error:
+        raise DatasetError(error.message, advice=error.advice) from error
     named = file_column(headings) or ""
-    rows = [
-        row for row in rows if row.cells.get(named, "").lower() != named
-    ]  # joined tables repeat their header
-    columns = {name: typed_column([row.cells.get(name, "") for row in rows]) for name in headings}
+    # Joined tables repeat their header.
+    rows = [row for row in under_headings(table.headings, lines) if row.cells.get(named, "").lower() != named]
+    has_commas = shows_decimal_commas(cell for row in rows for cell in row.cells.values())
+    columns = {name: typed_column([row.cells.get(name, "") for row in rows], has_decimal_commas=has_commas) for name in headings}
     for place, row in enumerate(rows):
         cells = {name: values[place] for name, values in columns.items()}
         yield row.line, cells | {named: row.cells.get(named)}
-
-
-def _of_one_type(values: list[object]) -> list[object]:
-    kinds = {type(value) for value in values if value is not None}
-    fits = all(abs(value) < 2**63 for value in values if isinstance(value, int))
-    if fits and kinds == {int, float}:
-        return [float(value) if isinstance(value, int) else value for value in values]
-    if fits and len(kinds) == 1:
-        return values
-    return [value if isinstance(value, str | None) else json.dumps(value) for value in values]

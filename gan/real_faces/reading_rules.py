@@ -38,6 +38,8 @@ class ReadingRules(IntEnum):
     FIRST_ON_WHITE = 4
     SECOND_ON_WHITE = 5
     """These two fill transparent areas too, for a new run that must keep the split of an older one."""
+    SIXTH = 6
+    """Like the third, but also reads a table that has R's row names."""
 
     @property
     def lists_as_first(self) -> bool:
@@ -50,11 +52,15 @@ class ReadingRules(IntEnum):
 
     @property
     def joins_copies(self) -> bool:
-        return self is ReadingRules.THIRD
+        return self in {ReadingRules.THIRD, ReadingRules.SIXTH}
+
+    @property
+    def reads_row_names(self) -> bool:
+        return self is ReadingRules.SIXTH
 
     def file_column(self, headings: Collection[str]) -> str | None:
         """Return the heading of the column that names each row's image, or None if there is none."""
-        if self is ReadingRules.THIRD:
+        if self in {ReadingRules.THIRD, ReadingRules.SIXTH}:
             return file_column(headings)
         return next((name for name in _FIRST_FILE_COLUMNS if name in headings), None)
 
@@ -84,7 +90,7 @@ class ReadingRules(IntEnum):
             ) from error
 
 
-LATEST_RULES: Final = ReadingRules.THIRD
+LATEST_RULES: Final = ReadingRules.SIXTH
 
 
 def recorded_rules(run: Path) -> ReadingRules | None:

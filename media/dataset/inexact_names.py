@@ -43,7 +43,7 @@ class InexactNames:
         folder, name = posixpath.split(comparable_path(plain_cell(table)))
         stem, suffix = split_image_suffix(path)
         place = posixpath.normpath(posixpath.join(folder, stem))
-        scope = f"{folder}/" if folder and _below(self._images, f"{folder}/") else ""
+        scope = self._scope(folder)
         if folder and not scope and place in self._other_files:
             return None
         named = self._by_name.get(posixpath.basename(stem), [])
@@ -60,6 +60,23 @@ class InexactNames:
         # A table with another name may describe other files, such as the originals of these images.
         has_other_suffix = suffix not in {"", split_image_suffix(image)[1]}
         return None if has_other_suffix and not LABEL_TABLE_NAME.fullmatch(name) else image
+
+    def is_ambiguous(self, table: str, path: str) -> bool:
+        """Return whether `path` in `table` is a bare name that fits several images."""
+        (stem, suffix), folder = (
+            split_image_suffix(path),
+            posixpath.dirname(comparable_path(plain_cell(table))),
+        )
+        found = _below(self._by_name.get(stem, []), self._scope(folder))
+        return len(found) > 1 and all(suffix in {"", split_image_suffix(image)[1]} for _, image in found)
+
+    def scope(self, table: str) -> str:
+        """Return the folder of a table, with a final slash, if that has images. Otherwise return ""."""
+        folder = posixpath.dirname(table)
+        return f"{folder}/" if self._scope(comparable_path(plain_cell(folder))) else ""
+
+    def _scope(self, folder: str) -> str:
+        return f"{folder}/" if folder and _below(self._images, f"{folder}/") else ""
 
     def _has_own_table(self, image: str, name: str) -> bool:
         """Return whether an image's subfolder has a table of this name, as each split of a data set may."""

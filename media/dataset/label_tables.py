@@ -8,8 +8,8 @@ import io
 import json
 import posixpath
 import re
-from collections import defaultdict, deque
-from collections.abc import Collection, Container, Iterable, Iterator, Mapping
+from collections import Counter, defaultdict, deque
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -18,10 +18,11 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.files.file_columns import LABEL_TABLE_NAME, file_column
+from facechain.media.files.label_csv import has_row_names
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import LEADS_OUT
 from facechain.system.files.text_decoding import UndecodableText, decode_file, decode_text
-from facechain.system.files.text_tables import column_key, json_rows, plain_cell, read_csv, typed_column
+from facechain.system.files.text_tables import CsvTable, column_key, json_rows, plain_cell, read_csv
 
 from .inexact_names import InexactNames, split_image_suffix
 from .table import FILE_NAME
@@ -34,8 +35,11 @@ SIDECARS: Final = "*.json"
 
 LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.parquet"})
 """The tables that `datasets` reads together with image files."""
-_FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
+FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
 """Matches the columns whose values `datasets` opens as files."""
+
+_DEPTH_MAX: Final = 16
+"""Number of names at the end of a path that are tried as an image's path."""
 
 _Row = tuple[Mapping[str, object] | None, str | None]
 """A row's values with its JSON if that is at hand, or None with the reason why a line is no row."""
@@ -51,6 +55,8 @@ class LabelTable:
     """The names of its labels, in order."""
     is_text: bool = False
     """Whether every value is text, as in CSV, whatever it stands for."""
+    has_row_names: bool = False
+    """Whether each row begins with a name from R, which may look like an image's name without its suffix."""
     is_sidecar: bool = False
     """Whether it is the JSON file beside an image."""
     holds_images: bool = False
@@ -76,13 +82,17 @@ class LabelRow:
     table: LabelTable
     content: str | Mapping[str, object]
 
+    def values(self) -> dict[str, object]:
+        """Return a value for each column of the table."""
+        content = parse_json(self.content) if isinstance(self.content, str) else self.content
+        return {name: content.get(name) for name in self.table.columns}
+
     def labels(self, known: Collection[str]) -> Mapping[str, object]:
         """Return a value for each column of the table, under the name of the `known` label that its heading spells.
 
         The fields of a structure that is no known label are columns.
         """
-        content = parse_json(self.content) if isinstance(self.content, str) else self.content
-        values = {name: content.get(name) for name in self.table.columns}
+        values = self.values()
         if not self.table.has_structures:
             lacking = {column_key(name): name for name in known if name not in values}
             if not lacking:
@@ -100,6 +110,11 @@ class LabelRow:
             else:
                 waiting += (item for structure in structures for item in structure.items())
         return flat
+
+
+def is_json_lines(path: str) -> bool:
+    """Return whether a text table is read as JSON Lines, and not as CSV."""
+    return path.lower().removesuffix(".txt").endswith(_JSON_SUFFIXES)
 
 
 def is_text_table(path: str) -> bool:
@@ -165,13 +180,16 @@ class LabelTables:
         """Return the rows that name an image file."""
         return self._rows.get(image, [])
 
-    def add_text(self, name: str, data: bytes, *, is_typed: bool = False) -> None:
-        """Add a table in JSON Lines or CSV. With `is_typed`, a CSV column of numbers has numbers instead of text."""
-        table = LabelTable(name=name, is_text=not name.lower().removesuffix(".txt").endswith(_JSON_SUFFIXES))
+    def is_image(self, path: str) -> bool:
+        return path in self._images
+
+    def add_text(self, name: str, data: bytes) -> None:
+        """Add a table in JSON Lines or CSV."""
+        table = LabelTable(name=name, is_text=not is_json_lines(name))
         read = _csv_rows if table.is_text else _json_rows
-        rows = read(name, data, "strict")
+        table.has_row_names = table.is_text and _has_row_names(name, data)
         try:
-            self.add(table, _typed(rows) if is_typed and table.is_text else rows)
+            self.add(table, read(name, data, "strict"))
         except UndecodableText as error:
             with suppress(FileRejected):
                 self._note_undecodable(table, read(name, data, "replace"), error)
@@ -182,14 +200,14 @@ class LabelTables:
             if values is None or (column := _file_column_of(values)) is None:
                 continue
             path = str(values[column])
-            if (self._is_batch and table.is_loaded) or self._may_name_image(table, path):
+            if (self._is_batch and table.is_loaded) or self.may_name_image(table, path):
                 self.undecodable[table.name] = error
                 return
             if table.is_loaded:
                 self.leading_out += ((table.name, other) for other in self._other_files(table, values))
             self._undecoded[_ascii_outline(self._place(table, path))] = (table.name, error)
 
-    def _may_name_image(self, table: LabelTable, path: str) -> bool:
+    def may_name_image(self, table: LabelTable, path: str) -> bool:
         """Return whether a path, whose characters beyond ASCII are garbled, may be that of an image."""
         if self._find(table, path) or self._by_name(path) or self._by_inexact_name(table, path):
             return True
@@ -255,6 +273,53 @@ class LabelTables:
         for image, place, row in inexact:
             (self._rows[image] if image in single else self._untied[place]).append(row)
 
+    def files_named(self, table: LabelTable, paths: Sequence[str]) -> list[str | None]:
+        """Return the file that each path of a table names, or None. This is for a loader, and guesses less than an audit.
+
+        An inexact path counts only if the table has no other for its image.
+        """
+        folder = posixpath.dirname(table.name)
+        prefix = f"{folder}/" if folder else ""
+        exact = [
+            place if (place := prefix + path) in self._files else self._exactly(table, path) for path in paths
+        ]
+        taken = set(exact) - {None}
+        is_moved = (
+            not taken and LABEL_TABLE_NAME.fullmatch(posixpath.basename(table.name).lower()) is not None
+        )
+        guesses = {
+            path: self._by_inexact_name(table, path)
+            or self._by_end(table, path)
+            or (self._by_name_in_reach(table, path) if is_moved else None)
+            for path, file in zip(paths, exact, strict=True)
+            if file is None
+        }
+        counts = Counter([*taken, *guesses.values()])
+        return [
+            file or (guesses[path] if counts[guesses[path]] == 1 else None)
+            for path, file in zip(paths, exact, strict=True)
+        ]
+
+    def is_ambiguous(self, table: LabelTable, path: str) -> bool:
+        """Return whether a path in a table is a bare name that several images have."""
+        return self._inexact_names.is_ambiguous(table.name, path)
+
+    def _exactly(self, table: LabelTable, path: str) -> str | None:
+        """A bare name that is missing beside its table does not mean a file at the top, if images lie beside it."""
+        file = self._find(table, path, self._files)
+        is_bare = file is not None and "/" not in file and file != self._place(table, path)
+        return None if is_bare and self._inexact_names.scope(table.name) else file
+
+    def _by_end(self, table: LabelTable, path: str) -> str | None:
+        """Return the image to which the end of a path leads, as when the path is that on the author's computer."""
+        scope, names = self._inexact_names.scope(table.name), path.replace("\\", "/").split("/")[-_DEPTH_MAX:]
+        ends = (scope + "/".join(names[at:]) for at in range(len(names) - 1))
+        return next(filter(self._images.__contains__, ends), None)
+
+    def _by_name_in_reach(self, table: LabelTable, path: str) -> str | None:
+        image = self._by_name(path)
+        return image if image and image.startswith(self._inexact_names.scope(table.name)) else None
+
     def _place(self, table: LabelTable, path: str) -> str:
         """Return where a path in a table leads, relative to the data set. An absolute path may lead into it too."""
         place = posixpath.normpath(posixpath.join(posixpath.dirname(table.name), path.replace("\\", "/")))
@@ -278,7 +343,7 @@ class LabelTables:
         return self._by_base_name.get(_base_name(path))
 
     def _by_inexact_name(self, table: LabelTable, path: str) -> str | None:
-        image = None if self._is_batch else self._inexact_names.find(table.name, path)
+        image = None if self._is_batch or table.has_row_names else self._inexact_names.find(table.name, path)
         return image if image in self._images else None
 
     @cached_property
@@ -290,7 +355,7 @@ class LabelTables:
     ) -> Iterator[str]:
         """Yield the paths in a row that lead out of the data set, or that are further files and no images of it."""
         for name, value in values.items():
-            if isinstance(value, str | list) and "file_name" in name and _FILE_KEY.fullmatch(name):
+            if isinstance(value, str | list) and "file_name" in name and FILE_KEY.fullmatch(name):
                 for path in map(str, value if isinstance(value, list) else [value]):
                     is_own = is_row and name == FILE_NAME
                     is_other = self._place(table, path) in self._files and not self._find(table, path)
@@ -359,34 +424,35 @@ def _json_rows(name: str, data: bytes, errors: str) -> Iterator[_Row]:
 
 
 def _csv_rows(name: str, data: bytes, errors: str) -> Iterator[_Row]:
-    table = read_csv(
-        name,
-        lambda: io.BytesIO(data),
-        lambda headings: file_column(headings) is not None,
-        strict=False,
-        errors=errors,
-    )
-    if table is None:
-        raise FileRejected(f"it has no {FILE_NAME} column")
-    names = list(map(column_key, table.headings))
-    if names.count(FILE_NAME) > 1:
-        raise FileRejected(f"it has more than one {FILE_NAME} column")
-    # A second column of the same name must not hide the first.
-    names = [f"{key}_{at}" if key in names[:at] and key else key for at, key in enumerate(names)]
+    table = _open_csv(name, data, errors)
+    names = column_names(table.headings)
     for _, cells in table.rows:
         yield {key: cell.strip() for key, cell in zip(names, cells, strict=False) if key}, None
 
 
-def _typed(rows: Iterable[_Row]) -> Iterator[_Row]:
-    """Give each column of a CSV table one type, as `produce` does. The names of the files stay text."""
-    table = [dict(values or {}) for values, _ in rows]
-    columns: defaultdict[str, list[dict[str, object]]] = defaultdict(list)
-    for row in table:
-        for name in row.keys() - {file_column(row)}:
-            columns[name].append(row)
-    for name, having in columns.items():
-        for row, value in zip(
-            having, typed_column([plain_cell(str(row[name])) for row in having]), strict=True
-        ):
-            row[name] = value
-    yield from ((row, None) for row in table)
+def _open_csv(name: str, data: bytes, errors: str) -> CsvTable:
+    table = read_csv(
+        name, lambda: io.BytesIO(data), lambda names: bool(file_column(names)), strict=False, errors=errors
+    )
+    if table is None:
+        raise FileRejected(f"it has no {FILE_NAME} column")
+    return table
+
+
+def _has_row_names(name: str, data: bytes) -> bool:
+    with suppress(FileRejected):
+        table = _open_csv(name, data, "replace")
+        return has_row_names(table, table.rows)
+    return False
+
+
+def column_names(headings: Iterable[str]) -> list[str]:
+    """Return the name of each column of a CSV table. A second column of the same name must not hide the first."""
+    names: list[str] = []
+    seen: set[str] = set()
+    for at, key in enumerate(map(column_key, headings)):
+        if key == FILE_NAME and key in seen:
+            raise FileRejected(f"it has more than one {FILE_NAME} column")
+        names.append(f"{key}_{at}" if key and key in seen else key)
+        seen.add(key)
+    return names

@@ -23,6 +23,11 @@ LABEL_TABLE_NAME: Final = re.compile(r"(metadata|labels)(\.(jsonl|csv|tsv|txt))+
 """Matches the file name, in lower case, of a table that is meant to label the images beside it."""
 
 
+def is_metadata_table(path: str) -> bool:
+    """Return whether a table is named `metadata`, and so outranks the other tables of its images."""
+    return path.rpartition("/")[2].lower().startswith("metadata.")
+
+
 def file_column(headings: Collection[str]) -> str | None:
     """Return the heading of the column that names each row's file, or None if there is none."""
     if FILE_COLUMNS[0] in headings:  # `datasets` opens these files, even if the table also has `File Name`

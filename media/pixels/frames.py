@@ -17,10 +17,18 @@ from facechain.media.metadata.tiff import Tiff
 
 from .full_depth_frame import Frame, frame_of, shallow_frame, turned
 from .limits import COMPLETE_IMAGE, ImageRejected, check_animation, check_container, check_size
-from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
+from .open_image import (
+    GREY_16,
+    ImageUnreadable,
+    exif_orientation,
+    find_orientation,
+    open_with_pillow,
+    to_rgb,
+    turn_upright,
+)
 from .plain_jpeg import decode_plain_jpeg
 from .png_batch_decoder import is_plain
-from .png_frames import has_intact_rows, png_frames
+from .png_frames import first_png_image, has_intact_rows, png_frames
 
 if TYPE_CHECKING:
     from PIL.Image import Image, Transpose
@@ -159,6 +167,26 @@ def first_frame_as_shown(data: bytes) -> Frame:
     except ImageRejected:
         frame = shallow_frame(image)
     return turned(frame, find_orientation(image))
+
+
+def first_frame_in_rgb(data: bytes) -> Image:
+    """Decode an image file's first frame quickly, in the orientation of `read_frames`, and drop its transparency.
+
+    Raises:
+        ImageRejected: the file is not an image, is damaged, or has too many pixels.
+    """
+    with decoding():
+        if (image_format := format_of(data)) is PNG:
+            check_container(data)
+            image = first_png_image(data)
+        else:
+            image = open_checked(data)
+        image.load()
+        if image.mode.startswith(GREY_16):  # the samples may have only 12 bits
+            from PIL.Image import fromarray
+
+            return fromarray((next(read_frames(data)).samples()[..., :3] >> 8).astype("u1"))
+        return to_rgb(image if image_format in AS_STORED else turn_upright(image))
 
 
 def open_checked(data: bytes) -> ImageFile:

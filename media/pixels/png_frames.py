@@ -13,6 +13,7 @@ import struct
 import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from facechain.media.formats.chunks import png_chunk, png_chunks
@@ -30,6 +31,7 @@ from .limits import (
 from .open_image import PNG_DEPTH_AT, open_with_pillow
 
 if TYPE_CHECKING:
+    from PIL.Image import Image
     from PIL.ImageFile import ImageFile
 
 _KEY_SAMPLES: Final = {0: 1, 2: 3}
@@ -41,6 +43,8 @@ _CLEAR, _RESTORE = 1, 2
 """What an animated PNG does with a frame's area afterwards (dispose_op): 1 clears it, 2 restores what was there."""
 _CHANNELS: Final = {0: 1, 2: 3, 4: 2, 6: 4}
 """The values per pixel of each PNG colour type that needs no palette."""
+_PLAIN_RGB: Final = b"\x08\x02\x00\x00\x00"
+"""The end of the IHDR chunk for 8-bit RGB that is not interlaced."""
 _LAST_FILTER: Final = 4
 _INFLATED_AT_ONCE: Final = 2**18
 _END: Final = png_chunk(b"IEND", b"")
@@ -162,21 +166,30 @@ def _control(chunk: bytes, canvas_width: int, canvas_height: int) -> _FrameData:
     )
 
 
-def _decode(data: bytes, part: _FrameData, tables: dict[bytes, bytes]) -> Frame:
-    """Decode one frame by wrapping its data in a standalone PNG."""
-    depth, colour = data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2]
+def first_png_image(data: bytes) -> Image:
+    """Return a PNG's first image with Pillow's depth and transparency. The caller must first call `check_container`."""
+    from PIL.Image import frombytes
+
+    (part, *_), tables = _split(data, *struct.unpack_from(">II", data, 16))
+    if data[PNG_DEPTH_AT:29] == _PLAIN_RGB:  # for a small face, opening a file takes much of the time
+        return frombytes("RGB", (part.width, part.height), b"".join(part.pieces), "zip", "RGB")
+    return _open_part(data, part, tables)
+
+
+def _open_part(data: bytes, part: _FrameData, tables: dict[bytes, bytes]) -> ImageFile:
+    """Open one frame by wrapping its data in a standalone PNG."""
     header = png_chunk(b"IHDR", struct.pack(">II", part.width, part.height) + data[PNG_DEPTH_AT:29])
-    shared = (b"PLTE",) if colour in _KEY_SAMPLES else (b"PLTE", b"tRNS")
-    head = (
-        PNG_SIGNATURE + header + b"".join(png_chunk(name, tables[name]) for name in shared if name in tables)
+    shared = (b"PLTE",) if data[PNG_DEPTH_AT + 1] in _KEY_SAMPLES else (b"PLTE", b"tRNS")
+    head = (PNG_SIGNATURE, header, *(png_chunk(name, tables[name]) for name in shared if name in tables))
+    size = sum(map(len, part.pieces))  # Pillow ignores the IDAT checksum, so it is left zero
+    return open_with_pillow(
+        b"".join((*head, struct.pack(">I4s", size, b"IDAT"), *part.pieces, bytes(4), _END))
     )
 
-    def open_part() -> ImageFile:
-        size = sum(map(len, part.pieces))  # Pillow ignores the IDAT checksum, so it is left zero
-        return open_with_pillow(
-            b"".join((head, struct.pack(">I4s", size, b"IDAT"), *part.pieces, bytes(4), _END))
-        )
 
+def _decode(data: bytes, part: _FrameData, tables: dict[bytes, bytes]) -> Frame:
+    depth, colour = data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2]
+    open_part = partial(_open_part, data, part, tables)
     frame = frame_of(open_part(), open_part)
     if colour not in _KEY_SAMPLES or b"tRNS" not in tables:
         return frame

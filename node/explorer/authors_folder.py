@@ -69,7 +69,6 @@ def folder_view(
     readme = folder.readme_text()
     is_markdown = overview.readme is not None and overview.readme.path.lower() == "README.md".lower()
     html = _linked_readme(snapshot, folder, readme, is_shown, indexes) if readme and is_markdown else None
-    parquet = (file for file in overview.attachments if file.path.lower().endswith(".parquet"))
     offered = summary.files - (data["images"] - data["available_images"]) - withheld.causes.total()
     return {
         "route": _route(folder),
@@ -81,7 +80,6 @@ def folder_view(
         "withholds_attachments": bool(withheld.hashes),
         "groups": [(group, files) for group, files in rows if files],
         "is_all_grouped": sum(group.count for group in groups) >= offered,
-        "parquet_table": next((file.path for file in parquet if is_shown(file)), None),
         "lacks_files": not all(held),
         "is_elsewhere": summary.shards > 0 or (has_no_image and not any(held)),
         "has_files_beside_shards": summary.shards > 0 and (any(held) or has_loose_image),

@@ -47,7 +47,7 @@ FORMATS_SAMPLED: Final = 8
 _LOAD: Final = "\n".join(card.LOAD_LINES)
 _LOAD_FOLDER: Final = """from facechain.client import ImageDataset
 
-data = ImageDataset("FOLDER")
+data = ImageDataset("FOLDER"{})
 pixels, labels = data[0]
 print(len(data), data.names[0], pixels.shape, labels)"""
 """The code sample that loads an author's own folder.
@@ -119,7 +119,9 @@ def card_view(
         "zip_name": zip_name(link.batch),
         "portraits_max": context.config.download_portraits_max,
         "operator_url": context.config.operator_url,
-        "load": _LOAD_FOLDER if folder else _LOAD,
+        "load": _LOAD_FOLDER.format("" if data["own_labels"].is_loadable else ", labels=False")
+        if folder
+        else _LOAD,
         "install": _INSTALL,
         "has_faces": context.config.faces
         and not context.config.read_token

@@ -141,7 +141,7 @@ class DataSet:
         wanted = {
             name: value for name, value in read_filters(query).items() if self._recipe or name == CLUSTER
         }
-        matches = filters.matching(by_author := read_authors_filters(query))
+        matches = filters.matching(by_author := filters.as_offered(read_authors_filters(query)))
         is_wanted = np.zeros(self._parts.images, bool) if matches is None else matches
         for name, value in wanted.items():
             is_wanted &= (self._column(name) == value) & self.is_available

@@ -1,84 +1,117 @@
-"""Indexes the label tables among a published folder's files, so that its page can filter by their columns."""
+"""Indexes the labels of a published folder, so that its page can filter by their columns."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from itertools import islice
 from typing import Final
 
 from facechain.media.dataset.file_list import ListedFile
-from facechain.media.dataset.label_tables import LabelTables, is_text_table
+from facechain.media.dataset.label_sources import may_be_table
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX
+from facechain.media.dataset.set_labels import SetLabels, read_set_labels
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.served_folder import ServedFolder, file_rule
+from facechain.node.image_store.storage.stored_list import SHOWN_FILES
 from facechain.system.errors import FileRejected
 
-from .label_summaries import COLUMNS_SHOWN_MAX, VALUE_CHARACTERS_MAX, LabelIndex, index_column
+from .label_summaries import (
+    COLUMNS_SHOWN_MAX,
+    VALUE_CHARACTERS_MAX,
+    LabelIndex,
+    index_column,
+)
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts
 
 COLUMNS_COUNTED_MAX: Final = 256
+PROBLEM_CHARACTERS_MAX: Final = 400
+
+
+class _NodeLimit(FileRejected):
+    """This node does not read a label file, although a loader would."""
+
+
+class _FileLost(Exception):
+    """A file has gone from the disk since it was found there, so no index may be kept."""
 
 
 def table_index(
     snapshot: ChainSnapshot, parts: SetParts, folder: ServedFolder, indexes: PageIndexes
 ) -> LabelIndex:
-    """Return the index of the tables that this node serves now. It is empty until it is built."""
-    tables = _served_tables(snapshot, folder)
-    if not tables or parts.images > IMAGES_MAX:
+    """Return the index of the labels that this node serves now. It is empty until it is built."""
+    overview = folder.overview()
+    if overview is None or parts.images > IMAGES_MAX:
         return LabelIndex()
-    key, build = (
-        ("tables", parts.ids, tuple(file.path for file in tables)),
-        partial(_build, parts, folder, tables),
-    )
-    file_bytes = folder.recorded.size_bytes + sum(file.size_bytes for file in tables)
+    rule = file_rule(snapshot, folder.objects)
+    # Whether a file is served must be asked for each request, so only the files of the overview can be used.
+    served = {
+        file: not file.size_bytes or (folder.holds(file) and rule.serves(file.digest, folder.attaching))
+        for file in overview.attachments
+        if may_be_table(file.path) or file.path.endswith(".json")
+    }
+    key, build = ("tables", parts.ids, tuple(served.values())), partial(_build, parts, folder, served)
+    file_bytes = folder.recorded.size_bytes + sum(file.size_bytes for file in served)
     return indexes.get(snapshot, key, build, images=parts.images, file_bytes=file_bytes) or LabelIndex()
 
 
-def _served_tables(snapshot: ChainSnapshot, folder: ServedFolder) -> list[ListedFile]:
-    """Return the tables to read. Together they have the size limit of published labels."""
-    overview, rule = folder.overview(), file_rule(snapshot, folder.objects)
-    tables, room_bytes = [], FILE_BYTES_MAX
-    for file in () if overview is None else overview.attachments:
-        is_readable = is_text_table(file.path) and 0 < file.size_bytes <= room_bytes
-        if is_readable and folder.holds(file) and rule.serves(file.digest, folder.attaching):
-            tables.append(file)
-            room_bytes -= file.size_bytes
-    return tables
+class _ServedFiles:
+    """Reads a folder's label files. Together they have the size limit of published labels."""
+
+    def __init__(self, folder: ServedFolder, served: Mapping[ListedFile, bool]) -> None:
+        self._folder, self._served = folder, served
+        self._by_path = {file.path: file for file in served}
+        self._room_bytes = FILE_BYTES_MAX
+
+    def read(self, path: str) -> bytes:
+        if (file := self._by_path.get(path)) is None:
+            raise _NodeLimit(
+                f"{path} is not among the first {SHOWN_FILES} attachments, which this node reads"
+            )
+        if not self._served[file]:
+            raise FileNotFoundError(path)
+        if path.lower().endswith(".parquet"):
+            raise _NodeLimit(f"{path} is a Parquet file, which this node does not read")
+        if file.size_bytes > self._room_bytes:
+            raise _NodeLimit(
+                f"{path} is beyond this node's limit of {FILE_BYTES_MAX // 2**20} MiB for all label files"
+            )
+        self._room_bytes -= file.size_bytes
+        data = (
+            self._folder.objects.files.attached.get(self._folder.batch, file.digest)
+            if file.size_bytes
+            else b""
+        )
+        if data is None:
+            raise _FileLost
+        return data
 
 
 def _build(
-    parts: SetParts, folder: ServedFolder, files: Sequence[ListedFile], snapshot: ChainSnapshot
+    parts: SetParts, folder: ServedFolder, served: Mapping[ListedFile, bool], snapshot: ChainSnapshot
 ) -> LabelIndex | None:
     try:
         images = folder.stored_list.images_at(
             range(parts.images), parts=parts.ids, file_hashes=parts.file_hashes(snapshot), count=parts.images
         )
         paths = [image.path for image in images]
-        tables = LabelTables(paths, {*paths, *(file.path for file in folder.stored_list.attachments())})
-        for file in files:
-            if (data := folder.objects.files.attached.get(folder.batch, file.digest)) is None:
-                return None
-            tables.add_text(file.path, data, is_typed=True)
+        files = {*paths, *(file.path for file in folder.stored_list.attachments())}
     except FileRejected:  # the list does not match the batch, and never will
         return LabelIndex()
     except OSError:
         return None
-    return _index(tables, paths)
+    try:
+        return _index(read_set_labels(paths, files, _ServedFiles(folder, served).read), paths)
+    except FileRejected as error:
+        problem = "".join(filter(str.isprintable, error.message[:PROBLEM_CHARACTERS_MAX]))
+        return LabelIndex(problem=problem, is_loadable=isinstance(error, _NodeLimit))
+    except _FileLost, OSError:
+        return None
 
 
-def _index(tables: LabelTables, paths: Sequence[str]) -> LabelIndex:
-    tied = {row.table for path in paths for row in tables.rows_of(path)}
-    every_name = dict.fromkeys(name for table in tables.tables if table in tied for name in table.columns)
-    values = {name: list[object]() for name in islice(every_name, COLUMNS_SHOWN_MAX)}
-    for table in tied:  # a row is read with all the columns of its table, which may be countless
-        table.columns = {name: None for name in values if name in table.columns}
-    for path in paths:
-        cells = (cell for row in tables.rows_of(path) for cell in row.labels(()).items())
-        labels = {name: value for name, value in cells if value not in (None, "")}
-        for name, column in values.items():
-            column.append(labels.get(name))
-    columns = (
-        index_column(name[: VALUE_CHARACTERS_MAX + 1], place, values.get(name, ()), values.get(name))
-        for place, name in enumerate(islice(every_name, COLUMNS_COUNTED_MAX))
-    )
-    return LabelIndex(columns=tuple(columns), undecodable=next(iter(tables.undecodable), None))
+def _index(labels: SetLabels, paths: Sequence[str]) -> LabelIndex:
+    rows = [labels.rows.get(path, {}) for path in paths]
+    columns = []
+    for place, name in enumerate(labels.columns[:COLUMNS_COUNTED_MAX]):
+        cells = (row.get(name) for row in rows) if place < COLUMNS_SHOWN_MAX else ()
+        values = [None if cell == "" else cell for cell in cells]
+        columns.append(index_column(name[: VALUE_CHARACTERS_MAX + 1], place, values, values or None))
+    return LabelIndex(columns=tuple(columns))

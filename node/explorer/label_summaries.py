@@ -47,14 +47,20 @@ class LabelColumn:
     codes: NDArray[np.uint8] | None = None
     """For each image, the position of its value in `values`. None if the images cannot be filtered by this column."""
 
+    @property
+    def names_people(self) -> bool:
+        return column_key(self.name) in PERSON_HEADINGS
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabelIndex:
     """The columns of a file of published labels. It has none if the file is unsafe to load."""
 
     columns: tuple[LabelColumn, ...] = ()
-    undecodable: str | None = None
-    """The path of a published folder's label table that is in neither UTF-8 nor UTF-16."""
+    problem: str = ""
+    """Why a published folder has no columns. It may quote the paths and the labels of any image."""
+    is_loadable: bool = True
+    """False if the problem is a fault of the folder, which stops a loader too."""
 
     @property
     def memory_bytes(self) -> int:

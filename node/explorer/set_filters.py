@@ -6,7 +6,7 @@ request, because the indexes know nothing of it.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,10 +22,19 @@ from facechain.node.api.views.batch_summary import BatchSummary
 from facechain.node.api.views.served_folder import served_folder
 from facechain.node.image_store.due.label_status import is_any_withdrawn
 from facechain.node.proofs.left_out_images import LeftOut
+from facechain.system.files.text_tables import column_key
 
 from .folder_index import FolderIndex, folder_index
 from .folder_tables import table_index
-from .label_summaries import COLUMNS_SHOWN_MAX, NO_VALUE, LabelColumn, LabelIndex, label_index, shortened
+from .label_summaries import (
+    COLUMNS_SHOWN_MAX,
+    NO_VALUE,
+    VALUES_SHOWN_MAX,
+    LabelColumn,
+    LabelIndex,
+    label_index,
+    shortened,
+)
 from .set_indexes import IMAGES_MAX, PageIndexes
 from .set_parts import SetParts
 
@@ -57,9 +66,8 @@ class AuthorsFilters:
     folders: FolderIndex
     columns: tuple[LabelColumn, ...] | None
     """None if the batch has published labels that this node does not serve."""
-    has_own_table: bool = False
-    """Whether the columns are those of a published folder's tables."""
-    undecodable_table: str | None = None
+    own: LabelIndex = field(default_factory=LabelIndex)
+    """The index of a published folder's own labels. If it has columns, they are the `columns`."""
 
     @cached_property
     def _is_shown(self) -> NDArray[np.bool_]:
@@ -75,8 +83,16 @@ class AuthorsFilters:
         tokens = _tokens([shortened(column.name) for column in shown])
         return {LABEL_PREFIX + token: column for token, column in zip(tokens, shown, strict=True)}
 
+    def as_offered(self, wanted: Mapping[str, str]) -> dict[str, str]:
+        """Return the result of `read_authors_filters` with each heading spelt as in this set's filters."""
+        offered = {column_key(parameter): parameter for parameter in self._by_parameter}
+        return {
+            name if name in self._by_parameter else offered.get(column_key(name), name): token
+            for name, token in wanted.items()
+        }
+
     def matching(self, wanted: Mapping[str, str]) -> NDArray[np.bool_] | None:
-        """Return which images match the result of `read_authors_filters`, or None if a filter is not on offer."""
+        """Return which images match the result of `as_offered`, or None if a filter is not on offer."""
         if not wanted:
             return np.ones(self.parts.images, bool)
         matches = self._is_shown.copy()
@@ -105,8 +121,9 @@ class AuthorsFilters:
             "label_filters": labels,
             "has_too_many_labels": bool(labels) and self.parts.images > IMAGES_MAX,
             "published": self.columns,
-            "has_own_table": self.has_own_table,
-            "undecodable_table": self.undecodable_table,
+            "has_own_table": bool(self.own.columns),
+            "own_labels": self.own,
+            "label_values_max": VALUES_SHOWN_MAX,
             "withholds_labels": not self._is_shown.all(),
         }
 
@@ -160,8 +177,7 @@ def authors_filters(
         summary=summary,
         folders=folders or FolderIndex(),
         columns=own.columns or columns,
-        has_own_table=bool(own.columns),
-        undecodable_table=own.undecodable,
+        own=own,
     )
 
 

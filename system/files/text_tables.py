@@ -7,11 +7,13 @@ what the columns mean, and what to do about a table that is rejected.
 import csv
 import io
 import json
+import math
 import re
 import unicodedata
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
+from types import NoneType
 from typing import IO, Any, Final, NamedTuple
 
 from facechain.consensus.base.bounded_json import check_depth
@@ -33,7 +35,7 @@ _MISSING: Final = frozenset({"", "na", "n/a", "#n/a", "nan", "null", "-"})
 _NUMBER: Final = re.compile(r"[-+]?[0-9]{1,40}([.,][0-9]{0,40})?(e[-+]?[0-9]{1,3})?")
 _PLAIN_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]{0,17})([.,][0-9]{1,40})?(e[-+]?[0-9]{1,2})?")
 """Matches a number that cannot be an identifier, as one with leading zeros or too long for 64 bits can."""
-_THOUSANDS: Final = re.compile(r"-?[1-9]\d{0,2},\d{3}")
+_THOUSANDS: Final = re.compile(r"-?[1-9]\d{0,2}[,.]\d{3}")
 
 IsHeader = Callable[[frozenset[str]], bool]
 """Recognises a header row by its headings, which are plain and in lower case."""
@@ -48,6 +50,10 @@ class Dialect:
     """The number of rows before the header row."""
     headings: tuple[str, ...]
     """The header row's cells, plain and in lower case."""
+    written: tuple[str, ...]
+    """The same cells as they are written."""
+    is_quoted: bool
+    """Whether the header row begins with a quotation mark."""
 
 
 class CsvLine(NamedTuple):
@@ -59,10 +65,14 @@ class CsvLine(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CsvTable:
-    """A CSV file's headings, and the rows below them that are not blank. Those are read when they are taken."""
+    """A CSV file's dialect, and the rows below its header that are not blank. Those are read when they are taken."""
 
-    headings: tuple[str, ...]
+    dialect: Dialect
     rows: Iterator[CsvLine]
+
+    @property
+    def headings(self) -> tuple[str, ...]:
+        return self.dialect.headings
 
 
 def read_csv(
@@ -87,18 +97,25 @@ def read_csv(
         with open_file() as file, io.TextIOWrapper(file, json.detect_encoding(sample), errors) as text:
             yield from _rows(name, text, dialect, strict=strict)
 
-    return CsvTable(headings=dialect.headings, rows=rows())
+    return CsvTable(dialect=dialect, rows=rows())
 
 
 def detect_dialect(text: str, is_header: IsHeader) -> Dialect | None:
     """Find the first row that `is_header` accepts at the start of a text. Return None if there is none."""
+    lines = list(io.StringIO(text, newline=None))
     for delimiter in DELIMITERS:
-        reader = csv.reader(io.StringIO(text, newline=None), delimiter=delimiter, skipinitialspace=True)
+        reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
         with suppress(csv.Error):
             for titles, cells in zip(range(TITLE_ROWS + 1), reader, strict=False):
                 headings = tuple(plain_cell(cell).lower() for cell in cells)
                 if is_header(frozenset(headings)):
-                    return Dialect(delimiter=delimiter, titles=titles, headings=headings)
+                    return Dialect(
+                        delimiter=delimiter,
+                        titles=titles,
+                        headings=headings,
+                        written=tuple(cells),
+                        is_quoted=lines[reader.line_num - 1].startswith('"'),
+                    )
     return None
 
 
@@ -116,14 +133,22 @@ def _rows(name: str, text: IO[str], dialect: Dialect, *, strict: bool) -> Iterat
     reader = csv.reader(
         lines() if strict else text, delimiter=dialect.delimiter, skipinitialspace=True, strict=strict
     )
+    done = 0
     try:
         for place, cells in enumerate(reader):
+            done = reader.line_num
             if place > dialect.titles and any(map(plain_cell, cells)):
-                yield CsvLine(reader.line_num, cells)
+                yield CsvLine(done, cells)
     except UnicodeDecodeError as error:
         raise UndecodableText.of(name, error, form="CSV", lines_before=reader.line_num) from error
     except csv.Error as error:
-        raise FileRejected(f"{name} line {reader.line_num} cannot be read as CSV: {error}") from error
+        # An open quotation mark takes in the following lines, until the file or the room in a cell ends.
+        if reader.line_num == done + 1 and "field limit" in str(error):
+            raise FileRejected(f"{name} line {done + 1} cannot be read as CSV: {error}") from error
+        raise FileRejected(
+            f"{name} line {done + 1} has a quotation mark that is not closed at the end of its cell",
+            advice="close it, and double any quotation mark inside the cell",
+        ) from error
 
 
 def plain_cell(cell: str) -> str:
@@ -148,20 +173,55 @@ def read_number(cell: str) -> int | float | None:
     return float(found[0].replace(",", ".")) if found[1] or found[2] else int(found[0])
 
 
-def typed_column(cells: Sequence[str]) -> list[object]:
+def typed_column(cells: Sequence[str], *, has_decimal_commas: bool = False) -> list[object]:
     """Return the cells of a column as numbers or truth values if all are such, and otherwise as text.
 
-    An empty cell is None. A column stays text if all its commas could separate thousands, as in `1,234`.
+    An empty cell is None. A column stays text if all its commas could separate thousands, as in `1,234`. So it does
+    if all its points could, and the table `has_decimal_commas`.
     """
     texts = list(map(folded_cell, cells))
     filled = set(texts) - _MISSING
     if filled and filled <= {"true", "false"}:
         return [text == "true" if text in filled else None for text in texts]
-    with_comma = [text for text in filled if "," in text]
-    is_ambiguous = bool(with_comma) and all(map(_THOUSANDS.fullmatch, with_comma))
+    marked = ([text for text in filled if mark in text] for mark in (",." if has_decimal_commas else ","))
+    is_ambiguous = any(some and all(map(_THOUSANDS.fullmatch, some)) for some in marked)
     if filled and not is_ambiguous and all(map(_PLAIN_NUMBER.fullmatch, filled)):
         return list(map(read_number, texts))
     return [cell or None for cell in cells]
+
+
+def shows_decimal_commas(cells: Iterable[str]) -> bool:
+    """Return whether any cell of a table is a number whose comma can only be a decimal one."""
+    return any("," in cell and _PLAIN_NUMBER.fullmatch(cell) and not _THOUSANDS.fullmatch(cell) for cell in cells)
+
+
+def of_one_type(values: list[object]) -> list[object]:
+    """Return values in one type that holds them all exactly, which is text if no other does. A gap is None.
+
+    Lists and objects stay as they are if the column has nothing else.
+    """
+    kinds = set(map(type, values)) - {NoneType}
+    if kinds <= {str}:
+        return values
+    values = [None if value == "" or _is_nan(value) else value for value in values]
+    kinds = set(map(type, values)) - {NoneType}
+    largest = max((abs(value) for value in values if isinstance(value, int)), default=0)
+    if kinds == {int, float} and largest <= 2**53:
+        return [float(value) if isinstance(value, int) else value for value in values]
+    if len(kinds) == 1 and kinds <= {bool, int, float, list, dict} and largest < 2**63:
+        return values
+    return list(map(as_text, values))
+
+
+def as_text(value: object) -> str | None:
+    """Return a value of JSON as JSON, and any other, such as a date, as Python writes it. None stays None."""
+    if isinstance(value, int | float | list | dict):
+        return json.dumps(value, default=str)
+    return None if value is None else str(value)
+
+
+def _is_nan(value: object) -> bool:
+    return isinstance(value, float) and math.isnan(value)
 
 
 def folded_cell(cell: str) -> str:

@@ -1,7 +1,7 @@
-"""Python's functions beside their commands, and `ImageDataset` beside torchvision's `ImageFolder`; prints a JSON line.
+"""Python's functions beside their commands; prints a JSON line.
 
 The batch has IMAGES (default 1,000) portraits. Each figure is the least of three runs, in processor seconds. The
-functions run in a new process, as the commands do. A data set's run constructs it and loads every image.
+functions run in a new process, as the commands do.
 
 Run: PYTHONPATH=tests python tests/bench/bench_python.py [IMAGES]
 """
@@ -10,26 +10,14 @@ import json
 import shutil
 import sys
 import tempfile
-import time
 from pathlib import Path
 
-import numpy as np
 from lab_server import single_server, timed
-from torchvision.datasets import ImageFolder
 
 from facechain.cli.testnet.process import facechain_command
-from facechain.client import ImageDataset
 
 PASSES = 3
 CLIENT = "from pathlib import Path; from facechain.client import NodeClient; node = NodeClient().open(); "
-
-
-def seconds_to_load(open_data_set):
-    begun = time.process_time()
-    data_set = open_data_set()
-    for index in range(len(data_set)):
-        data_set[index]
-    return time.process_time() - begun
 
 
 def main(images="1000"):
@@ -56,15 +44,6 @@ def main(images="1000"):
         compare("audit", f"{CLIENT}node.audit(Path('{image}'))", "audit", image)
         compare("detect", f"{CLIENT}node.detect(Path('{image}'))", "detect", image)
         compare("audit_batch", f"{CLIENT}node.audit_batch(Path('a'))", "audit", "a")
-        batch = Path(work, "a")
-        loaders = {
-            "ImageDataset": lambda: ImageDataset(batch),
-            "ImageFolder": lambda: ImageFolder(
-                batch, np.array, is_valid_file=lambda path: "/images/" in path, allow_empty=True
-            ),
-        }
-        for name, loader in loaders.items():
-            figures[name] = round(min(seconds_to_load(loader) for _ in range(PASSES)), 4)
     print(json.dumps(figures))
 
 

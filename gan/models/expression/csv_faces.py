@@ -9,9 +9,10 @@ from typing import Final
 import numpy as np
 
 from facechain.gan.base.errors import DatasetError
-from facechain.gan.real_faces.csv_tables import CsvRow, read_table
+from facechain.gan.real_faces.csv_tables import read_table
 from facechain.gan.real_faces.decode_image import Pixels
 from facechain.gan.real_faces.list_files import File
+from facechain.media.files.label_csv import CsvRow
 
 from .labels import CLASS_COLUMNS, ExpressionLabel, row_label, usage_by_folder, usage_by_name
 

@@ -12,12 +12,13 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from facechain.gan.base.errors import DatasetError
-from facechain.gan.real_faces.csv_tables import Columns, CsvRow, first_line, read_file_table, read_table
+from facechain.gan.real_faces.csv_tables import Columns, first_line, read_file_table, read_table
 from facechain.gan.real_faces.identities import LABELS_NAME
 from facechain.gan.real_faces.ingest_statistics import IngestStatistics
 from facechain.gan.real_faces.label_path_matching import TableValues, fill_gaps, values_by_file
 from facechain.gan.real_faces.list_files import File
 from facechain.gan.real_faces.reading_rules import ReadingRules
+from facechain.media.files.label_csv import CsvRow
 
 from .classes import CLASS_NUMBERS, CLASSES
 
@@ -178,7 +179,7 @@ class LabelResolver:
                     f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
                     advice="the table needs a `file` column and a `name` or `label` column",
                 )
-            listed = ((row.line, row.file(self._rules), row_label(file, row)) for row in rows)
+            listed = ((row.line, row.file(self._rules.file_column), row_label(file, row)) for row in rows)
             values, disputes = values_by_file(file.path, listed, what="class or usage")
             self._census.remarks += disputes
             self._tables.append(TableValues(folder=file.path[: -len(name)], values=values))

@@ -270,7 +270,7 @@ class ReferenceFaces:
             yield replace(self, version=SMALL_SET_VERSION)
         if self.is_default:
             yield None
-        rules = ReadingRules.SECOND if self.rules is ReadingRules.THIRD else self.rules
+        rules = ReadingRules.SECOND if self.rules.joins_copies else self.rules
         for version in range(min(self.version, SMALL_SET_VERSION) - 1, FIRST_VERSION - 1, -1):
             yield replace(self, version=version, rules=rules, also=())
 

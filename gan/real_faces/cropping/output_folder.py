@@ -20,7 +20,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from facechain.gan.real_faces.csv_tables import read_table, split_cell_lines
+from facechain.gan.real_faces.csv_tables import read_table
 from facechain.gan.real_faces.identities import LABELS_NAME
 from facechain.gan.real_faces.list_files import one_file
 from facechain.gan.real_faces.placeholder_names import is_placeholder
@@ -29,6 +29,7 @@ from facechain.media.anonymization.contact_sheet import figure, sheet_page
 from facechain.media.anonymization.output_listings import check_empty
 from facechain.media.errors import TargetExistsError
 from facechain.media.files.file_origin import CROPS_FILE, CROPS_FORMAT
+from facechain.media.files.label_csv import split_cell_lines
 from facechain.media.files.result_folder import ResultFolder
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.spreadsheet_cells import without_formula

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from facechain.gan.base.errors import DatasetError
 from facechain.gan.real_faces.aligned_crops import open_aligned_crops
-from facechain.gan.real_faces.csv_tables import CsvRow, read_table
+from facechain.gan.real_faces.csv_tables import read_table
 from facechain.gan.real_faces.datasets import LABELS_NAME, FaceSet, Pixels, split_by_identity
 from facechain.gan.real_faces.fairface import (
     LabelledImage,
@@ -53,6 +53,7 @@ from facechain.media.faces.crop_geometry_and_attributes import (
     Crops,
     Floats,
 )
+from facechain.media.files.label_csv import CsvRow
 
 from .smile_and_glasses_labels import CHUNK, spread_labels
 
@@ -169,7 +170,7 @@ def read_attributes(data: Path, faces: FaceSet) -> Floats:
         name = PurePosixPath(file.path).name
         if name.lower() in {LABELS_NAME, *OTHER_LABELS}:
             rows = read_table(file, lambda columns: columns >= COLUMNS.keys()) or ()
-            values = {row.file(faces.rules): _read_labels(row) for row in rows}
+            values = {row.file(faces.rules.file_column): _read_labels(row) for row in rows}
             rank = 0 if name.lower() in OTHER_LABELS else len(tables)  # later tables decide
             tables.insert(rank, TableValues(folder=file.path[: -len(name)], values=values))
         else:

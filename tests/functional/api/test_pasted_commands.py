@@ -96,18 +96,60 @@ def test_page_says_that_a_parquet_table_is_not_read(link, capsys):
     table = io.BytesIO()
     pq.write_table(pa.table({"file_name": ["0.png"], "mood": ["calm"]}), table)
     page = get(publish(capsys, "columns", {"0.png": image(7), "metadata.parquet": table.getvalue()}))
-    assert "cannot filter by <bdi>metadata.parquet</bdi>" in page
-    assert "It does not read <bdi>metadata.parquet</bdi>" in page
+    assert "metadata.parquet is a Parquet file, which this node does not read" in page
+    assert "labels=False" not in page
     assert "Parquet" not in get(link)
 
 
-def test_table_in_a_code_page_gets_advice_in_place_of_the_sample(link, capsys):
+def test_filters_have_the_labels_and_types_of_the_loader(link, capsys):
+    files = {
+        f"{split}/{at}.png": image(7 + 2 * number + at) for number, split in enumerate("abc") for at in (0, 1)
+    }
+    files |= {
+        "a/metadata.csv": b"file_name,Smile\n0.png,True\n1.png,False\n",
+        "b/metadata.csv": b"file_name,smile\n0.png,True\n1.png,unsure\n",
+        "guesses.csv": b"file_name,smile\na/1.png,True\n",
+        "c/0.json": b'{"smile": "True"}',
+    }
+    second = publish(capsys, "splits", files)
+    for heading in ("Smile", "smile"):
+        page = get(f"{second}&label.{heading}=True")
+        assert re.findall(r'file-name" title="(.*?)"', page) == ["a/0.png", "b/0.png", "c/0.png"]
+        assert "selected>True (3)" in page
+
+
+def test_page_says_why_a_column_has_no_filter(link, capsys):
+    assert "no filter" not in get(link)
+    table = "file,age,person," + ",".join("abcdefghijklmnopqrstuvw") + "\n"
+    table += "".join(f"{at}.png,{at},Ann{',1' * 23}\n" for at in range(13))
+    page = get(
+        publish(
+            capsys, "wide", {f"{at}.png": image(7 + at) for at in range(13)} | {"labels.csv": table.encode()}
+        )
+    )
+    assert "no filter for <bdi>age</bdi>, because a filter has at most 12 values" in page
+    assert "no filter for <bdi>person</bdi>, because this node does not list people" in page
+    assert "Only the first 24 columns have filters" in page
+
+
+@pytest.mark.parametrize("hidden", ["0.png", "b.csv"])
+def test_reason_for_missing_filters_quotes_nothing_that_is_withheld(link, tmp_path, capsys, hidden):
+    files = {"0.png": image(7), "1.png": image(8), "b.csv": b"other"}
+    second = publish(capsys, "twice", files | {"labels.csv": b"file,mood\n0.png,<calm>\n0.png,cross\n"})
+    assert "&lt;calm&gt;" in get(second)
+    hide(tmp_path / "hidden", sha256(files[hidden]).digest())
+    assert "calm" not in get(second)
+    assert "cannot use a label file" in get(second)
+
+
+def test_table_in_a_code_page_gets_a_reason_and_a_sample_that_works(link, capsys):
     table = "file_name,mood\n0.png,šťastný\n"
     second = publish(capsys, "czech", {"0.png": image(7), "labels.csv": table.encode("cp1250")})
-    page = get(second)
-    assert "labels.csv</bdi> is not in UTF-8" in page
-    assert "data = ImageDataset" not in page
+    page, names = get(second), {}
+    assert "labels.csv line 2 cannot be read as UTF-8" in page
     output(capsys, "fetch", second, "--out", "FOLDER")
+    exec(printed(page, "from facechain"), names)
+    assert names["labels"] == {}
     Path("FOLDER/labels.csv").write_bytes(table.encode())
     assert ImageDataset("FOLDER").labels == ({"mood": "šťastný"},)
 

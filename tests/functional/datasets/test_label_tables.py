@@ -163,7 +163,7 @@ def test_undecodable_table_in_or_around_a_batch_folder_is_inconclusive():
         ("labels.csv", b"file,hair\nother.png,red\n", "does not match any image"),
         ("labels.xlsx", b"PK", "is not read as a label table"),
         ("labels.csv", b"file,score\nb.png,0,25\nc.png,1,5\n", "line 2 has more cells"),
-        ("labels.tsv", b"file\tscore\nb\tc.png\t1\nc\tb.png\t2\n", "line 2 has more cells"),
+        ("labels.tsv", b"file\tscore\nb\tc.png\t1\nc\tc.png\t2\n", "line 2 has more cells"),
     ],
     ids=["code page", "wide", "no file column", "other images", "workbook", "decimal comma", "row names"],
 )
@@ -283,6 +283,28 @@ def test_columns_that_were_not_compared_are_not_counted_as_files(capsys):
     assert run(["audit", "theirs"]) == 0
     assert "score in ratings.csv" in (text := report(capsys))
     assert ".csv files" not in text
+
+
+def test_table_with_row_names_is_produced_and_its_audit_gives_no_alarm():
+    for at, name in enumerate(NAMES):
+        (THEIRS / name).rename(THEIRS / f"{at}.png")
+    rows = "".join(f'"{at + 1}","{at}.png",{20 + at},{at}\n' for at in range(3))
+    (THEIRS / "labels.csv").write_text('"file_name","age","score"\n' + rows)
+    assert run(list(PRODUCE)) == 0
+    assert [labels["age"] for labels in ImageDataset("batch").labels] == [20, 21, 22]
+    submit("batch")
+    assert run(["audit", "theirs"]) == 0
+
+
+def test_produce_prefers_the_metadata_table_and_publishes_no_disputed_labels(capsys):
+    (THEIRS / "old").mkdir()
+    (THEIRS / "old/labels.csv").write_text("file,age\nb.png,60\n")
+    (THEIRS / "labels.csv").write_text("file,age\nb.png,20\n")
+    assert run(list(PRODUCE)) == 3
+    assert "labels.csv and old/labels.csv line 2 disagree about 'age'" in joined(capsys.readouterr().err)
+    (THEIRS / "labels.csv").rename(THEIRS / "metadata.csv")
+    assert run(list(PRODUCE)) == 0
+    assert ImageDataset("batch").labels[1]["age"] == 20
 
 
 def test_other_tables_beside_a_usable_one_do_not_stop_publishing():

@@ -64,7 +64,7 @@ def test_a_code_page_is_not_guessed_and_its_line_is_named(tmp_path: Path) -> Non
 def test_other_tables_and_open_quotes_are_told_apart(tmp_path: Path) -> None:
     assert rows(stored(tmp_path, b"image,person\n0.png,Ann\n")) is None
     assert rows(stored(tmp_path, b"")) is None
-    with pytest.raises(DatasetError, match="line 3 cannot be read"):
+    with pytest.raises(DatasetError, match="line 2 has a quotation mark that is not closed"):
         rows(stored(tmp_path, b'file,identity\n0.png,"Ann\n1.png,Bob\n'))
 
 

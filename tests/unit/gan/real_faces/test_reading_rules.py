@@ -50,7 +50,14 @@ def test_only_the_first_rules_read_deleted_photographs(tmp_path, pack, folder):
 def test_older_rules_keep_their_file_column(tmp_path, rules):
     table = b"image,image_path,identity\n000000.png,000001.png,Ann\n000001.png,000000.png,Bob\n"
     faces = opened(tmp_path, TWO | {"labels.csv": table}, rules)
-    assert faces.identities[0] == ("Bob" if rules is LATEST_RULES else "Ann")
+    assert faces.identities[0] == ("Bob" if rules in {ReadingRules.THIRD, LATEST_RULES} else "Ann")
+
+
+@pytest.mark.parametrize("rules", ReadingRules)
+def test_only_the_latest_rules_drop_row_names(tmp_path, rules):
+    table = b'"file","identity"\n"000001","000000.png",7\n"000000","000001.png",8\n'
+    faces = opened(tmp_path, TWO | {"labels.csv": table}, rules)
+    assert faces.identities[0] == ("7" if rules is LATEST_RULES else "000001.png")
 
 
 def test_a_recycle_bin_is_not_opened_unless_it_is_named(tmp_path):
