@@ -11,6 +11,7 @@ import os
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
@@ -787,7 +788,7 @@ class AsyncNodeClient:
 
     async def retract(
         self,
-        target: Id | Image,
+        target: Id | Image | Iterable[Image],
         *,
         key: LedgerKey,
         reason: str,
@@ -806,6 +807,9 @@ class AsyncNodeClient:
         administrator's. A batch with several parts needs one statement for each part, and the status of the
         last statement is returned.
 
+        `target` may also be a folder or a list of images. Any that are not registered, or are already withdrawn, are
+        then skipped with a warning in the log.
+
         If other batches of the author would lose images, this raises `RefusedError`. For an image, pass `yes` to go
         on. For a batch, pass `keep_shared` to remove only the images that no other batch uses, or `force`. If an
         image stays valid through another key's registration, the method withdraws what `key` is allowed to,
@@ -814,16 +818,29 @@ class AsyncNodeClient:
         With `keep_attached`, only the claim that the image is AI-generated is withdrawn. Any of the author's
         batches that include the file as an attachment keep it.
         """
-        from facechain.client.submitting.removals.retraction import plan_retractions, send_retractions
+        from facechain.client.submitting.removals.retraction import (
+            plan_image_retractions,
+            plan_retractions,
+            send_retractions,
+        )
 
         confirmations = confirmations_of(wait, timeout_seconds)
-        wanted, outbox = await in_thread(read_target, target), self._outbox()
-        plan = await plan_retractions(
+        outbox, given = self._outbox(), _each_target(target)
+        if isinstance(target, str | bytes) or (
+            isinstance(target, Path) and not await in_thread(target.is_dir)
+        ):
+            make_plan = partial(plan_retractions, target=await in_thread(read_target, target), record=record)
+        elif record is None:
+            images = [
+                item if isinstance(item, Path) else await in_thread(read_target, item) for item in given
+            ]
+            make_plan = partial(plan_image_retractions, given=images)
+        else:
+            raise UsageError("record can only be used with a batch, not with several images")
+        plan = await make_plan(
             self.api,
             outbox,
-            wanted,
             key=key.public,
-            record=record,
             reason=reason,
             keep_attached=keep_attached,
             guard=LossGuard.for_program(force=force, yes=yes, keep_shared=keep_shared),
@@ -838,7 +855,7 @@ class AsyncNodeClient:
 
     async def erase(
         self,
-        target: Id | Image,
+        target: Id | Image | Iterable[Image],
         *,
         key: LedgerKey,
         keep_shared: bool = False,
@@ -850,7 +867,7 @@ class AsyncNodeClient:
         """Make every node permanently delete an image's file or a batch's files. The registration stays valid.
 
         `key` must be the key that registered the files first, or an administrator's. Specify an image as a
-        path, bytes or a hash.
+        path, bytes or a hash. You can also pass a list of images, and no request is sent if one of them is unknown.
 
         If other batches of the author would lose images, this raises `RefusedError`. For an image, pass `yes` to go
         on. For a batch, pass `keep_shared` to remove only the images that no other batch uses, or `force`.
@@ -859,8 +876,10 @@ class AsyncNodeClient:
         from facechain.client.submitting.removals.erasure import erase
 
         confirmations = confirmations_of(wait, timeout_seconds)
-        author, wanted = self._author(key), await in_thread(read_target, target)
-        queued = await in_thread(queued_images, self._outbox(), wanted)
+        author, wanted = (
+            self._author(key),
+            [await in_thread(read_target, item) for item in _each_target(target)],
+        )
         receipt = await erase(
             self.api,
             self._outbox(),
@@ -868,7 +887,7 @@ class AsyncNodeClient:
             wanted,
             wait=confirmations,
             timeout_seconds=timeout_seconds,
-            queued=queued,
+            queued=queued_images,
             guard=LossGuard.for_program(force=force, yes=yes, keep_shared=keep_shared),
         )
         await self._wait_if_final(wait, (status.id for status in receipt.statements), timeout_seconds)
@@ -960,6 +979,16 @@ class AsyncNodeClient:
         return follow(
             self.api, statement=wanted, from_height=from_height, patience_seconds=self._patience_seconds
         )
+
+
+def _each_target(target: Id | Image | Iterable[Image]) -> list[Image]:
+    given = [target] if isinstance(target, str | bytes) or not isinstance(target, Iterable) else list(target)
+    if not given:
+        raise UsageError("the list of images is empty")
+    for item in given:
+        if not isinstance(item, str | bytes | Path):
+            raise UsageError(f"an image must be a Path, bytes or a hash, not {type(item).__name__}")
+    return given
 
 
 def _read_id(given: Id) -> bytes:

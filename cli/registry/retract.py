@@ -140,7 +140,7 @@ def _plan(
     if more or (parse_hash(target) is None and (Path(target).is_dir() or shard_around(Path(target)))):
         if record is not None:
             raise UsageError("--record can only be used with a batch id, not with images")
-        wanted, plan = None, partial(plan_image_retractions, outbox=outbox, paths=[Path(target), *more])
+        wanted, plan = None, partial(plan_image_retractions, outbox=outbox, given=[Path(target), *more])
     else:
         wanted = _read_target(target, signing)
         plan = partial(plan_retractions, outbox=outbox, target=wanted, record=record)
@@ -152,7 +152,7 @@ def _plan(
             WithdrawalTarget(digest=planned.payloads[0].target),
         )
         for warning in signing.ask(
-            lambda client: attachment_warnings(client, wanted or first, named, is_erasure=False)
+            lambda client: attachment_warnings(client, [wanted or first], named, is_erasure=False)
         ):
             say_warning(warning)
     return planned

@@ -24,7 +24,14 @@ from facechain.media.files.label_csv import (
 )
 from facechain.system.errors import FileRejected
 from facechain.system.files.text_decoding import decode_text
-from facechain.system.files.text_tables import SAMPLE_BYTES, json_rows, of_one_type, read_csv, shows_decimal_commas, typed_column
+from facechain.system.files.text_tables import (
+    SAMPLE_BYTES,
+    json_rows,
+    of_one_type,
+    read_csv,
+    shows_decimal_commas,
+    typed_column,
+)
 
 from .csv_tables import MAX_TABLE_BYTES, first_line, open_table, read_text
 from .ingest_statistics import IngestStatistics
@@ -255,7 +262,10 @@ def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
     # Joined tables repeat their header.
     rows = [row for row in under_headings(table.headings, lines) if row.cells.get(named, "").lower() != named]
     has_commas = shows_decimal_commas(cell for row in rows for cell in row.cells.values())
-    columns = {name: typed_column([row.cells.get(name, "") for row in rows], has_decimal_commas=has_commas) for name in headings}
+    columns = {
+        name: typed_column([row.cells.get(name, "") for row in rows], has_decimal_commas=has_commas)
+        for name in headings
+    }
     for place, row in enumerate(rows):
         cells = {name: values[place] for name, values in columns.items()}
         yield row.line, cells | {named: row.cells.get(named)}

@@ -177,7 +177,10 @@ class SourceReader:
         for file, (path, row) in zip(files, named, strict=True):
             if file is None:
                 if ambiguous is None and self._tables.is_ambiguous(source.table, path):
-                    ambiguous = FileRejected(f"{row} names {path!r:.80}, which fits several images", advice="write each image's path with its folder")
+                    ambiguous = FileRejected(
+                        f"{row} names {path!r:.80}, which fits several images",
+                        advice="write each image's path with its folder",
+                    )
             elif self._tables.is_image(file):
                 source.rows.append((file, row))
             else:

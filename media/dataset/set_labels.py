@@ -175,7 +175,9 @@ def _unify(sources: Sequence[LabelSource]) -> tuple[list[str], dict[str, Sequenc
     return list(columns), {column: tuple(names) for column, names in classes.items()}
 
 
-def _give_one_type(column: str, texts: list[dict[str, object]], typed: list[dict[str, object]], *, has_decimal_commas: bool) -> None:
+def _give_one_type(
+    column: str, texts: list[dict[str, object]], typed: list[dict[str, object]], *, has_decimal_commas: bool
+) -> None:
     cells, given = [str(row[column]) for row in texts], [row[column] for row in typed]
     values = of_one_type(typed_column(cells, has_decimal_commas=has_decimal_commas) + given)
     if cells and any(

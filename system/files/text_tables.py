@@ -192,7 +192,9 @@ def typed_column(cells: Sequence[str], *, has_decimal_commas: bool = False) -> l
 
 def shows_decimal_commas(cells: Iterable[str]) -> bool:
     """Return whether any cell of a table is a number whose comma can only be a decimal one."""
-    return any("," in cell and _PLAIN_NUMBER.fullmatch(cell) and not _THOUSANDS.fullmatch(cell) for cell in cells)
+    return any(
+        "," in cell and _PLAIN_NUMBER.fullmatch(cell) and not _THOUSANDS.fullmatch(cell) for cell in cells
+    )
 
 
 def of_one_type(values: list[object]) -> list[object]:

@@ -217,7 +217,11 @@ async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasur
 
 
 async def attachment_warnings(
-    client: NodeApi, target: WithdrawalTarget, named: Iterable[tuple[bytes, int | None]], *, is_erasure: bool
+    client: NodeApi,
+    targets: Iterable[WithdrawalTarget],
+    named: Iterable[tuple[bytes, int | None]],
+    *,
+    is_erasure: bool,
 ) -> list[str]:
     """Return warnings on how withdrawing or erasing images affects their batches' other files.
 
@@ -227,8 +231,9 @@ async def attachment_warnings(
     requests, warnings, seen = list(named), list[str](), set[bytes]()
     whole = {part for part, record in requests if record is None}
     affected = [part for part, _ in requests]
-    with suppress(ClientError):
-        affected += [claim.batch for claim in await claims_of(client, target)]
+    for target in targets:
+        with suppress(ClientError):
+            affected += [claim.batch for claim in await claims_of(client, target)]
     with suppress(ClientError):  # the requests do not depend on these remarks
         for part in affected:
             parts: Sequence[bytes] = () if part in seen else await all_parts(client, part)

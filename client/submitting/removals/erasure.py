@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from facechain.client.submitting.statement_signing import Author
 
 WHO_MAY: Final = "only the key that first registered a file, or an administrator, can erase it"
+_MISSED: Final = "file {} was not erased because its batch is not in a block yet; repeat the command once the batch has been mined"
 NODE_NOT_ASKED: Final = (
     "the node could not be reached, so it is not known whether this image was also registered earlier"
 )
@@ -89,32 +90,35 @@ async def erase(
     client: NodeApi,
     outbox: Outbox,
     author: Author,
-    target: WithdrawalTarget,
+    targets: Sequence[WithdrawalTarget],
     *,
     wait: int,
     timeout_seconds: float,
-    queued: Sequence[WaitingImage] = (),
+    queued: Callable[[Outbox, WithdrawalTarget], Sequence[WaitingImage]],
     guard: LossGuard = DEFAULT_GUARD,
 ) -> ErasureReceipt:
-    """Ask all nodes to delete the files of an image or a batch, and wait for `wait` confirmations of the request.
+    """Ask all nodes to delete the files of images or batches, and wait for `wait` confirmations of the requests.
 
-    `queued` lists the target's entries in the queues of marking clients.
+    No request is sent until all `targets` have been checked. `queued` finds a target in the queues of marking clients.
 
     Raises:
         NotFoundError: neither the node nor the outbox knows such an image or batch.
-        UsageError: `target` is the id of a statement that is not a batch.
+        UsageError: a target is the id of a statement that is not a batch.
         RefusedError: the author's key may erase none of the files, or the batch is not in a block yet.
     """
     clock = asyncio.get_running_loop().time
     deadline, key = clock() + timeout_seconds, author.key.public
-    waiting = [*await in_thread(list, _waiting_in(outbox, target)), *queued]
+    waiting_as = await in_thread(
+        lambda: {item: [*_waiting_in(outbox, item), *queued(outbox, item)] for item in targets}
+    )
+    waiting = [item for items in waiting_as.values() for item in items]
     guard = replace(guard, on_warning=cache(guard.on_warning))
     await _ask_before_withholding(client, outbox, waiting, guard)
     withheld = await _withhold([item for item in waiting if item.author == key])
     try:
         status = await author.greet(client)
     except UnreachableError:
-        if not withheld or withheld != waiting or any(item.request for item in waiting):
+        if not all(waiting_as.values()) or withheld != waiting or any(item.request for item in waiting):
             raise
         guard.on_warning(PIXELS_BARRED)
         return ErasureReceipt(statements=(), files=0, warnings=(NODE_NOT_ASKED,), waiting=len(withheld))
@@ -124,19 +128,21 @@ async def erase(
         earlier = await predecessors(client, key)
         withheld += await _withhold([item for item in others if is_admin or item.author in earlier])
     unmined = [item for item in withheld if not await _is_mined(client, item)]
-    parts = await target_parts(client, outbox, target, allows_part=guard.force)
-    plans = await _plan(client, parts, target, None if is_admin else key, waiting)
+    plans: list[_Plan] = []
+    for target, own in waiting_as.items():
+        parts = await target_parts(client, outbox, target, allows_part=guard.force)
+        plans += await _plan(client, parts, target, None if is_admin else key, own)
     plans = await _narrowed(client, outbox, plans, guard)
     planned = {request for plan in plans for request in plan.requests}
     plans += [await _plan_sent(client, item, key) for item in unmined if item.request not in planned]
     owners = (item.author.hex() for item in waiting if item not in withheld)
     warnings = [text for plan in plans for text in plan.warnings]
     warnings += (f"the image is waiting in the outbox of key {owner}" for owner in owners)
-    if await _is_missed_upload(client, target, withheld):
-        warnings.append(
-            f"file {target.digest.hex()} was not erased because its batch is not in a block yet; repeat the command "
-            "once the batch has been mined"
-        )
+    warnings += [
+        _MISSED.format(item.digest.hex())
+        for item in targets
+        if await _is_missed_upload(client, item, withheld)
+    ]
     requests = list(dict.fromkeys(request for plan in plans for request in plan.requests))
     later = sum(item.request not in requests for item in unmined)
     if not requests and not later:
@@ -147,7 +153,7 @@ async def erase(
     mined = [(request.batch, request.record) for request in requests if request in planned]
     guard = guard.without_question() if withheld else guard  # the erasure has begun, so it is too late to ask
     warnings += await guard.check(client, outbox, "erase", mined)
-    warnings += await attachment_warnings(client, target, named, is_erasure=True)
+    warnings += await attachment_warnings(client, targets, named, is_erasure=True)
     if requests:
         await warn_of_lost_links(client, outbox, key, guard.on_warning)
     sent = await _send(client, author, requests, withheld, timeout_seconds)
@@ -166,12 +172,14 @@ async def erase(
 async def _ask_before_withholding(
     client: NodeApi, outbox: Outbox, waiting: Sequence[WaitingImage], guard: LossGuard
 ) -> None:
-    """Ask about an image that the outbox takes to be waiting, although it is in a block. Withholding it is final."""
+    """Ask about the images that the outbox takes to be waiting, although they are in a block. Withholding is final."""
     with suppress(UnreachableError):
+        mined: dict[bytes, tuple[bytes, int | None]] = {}
         for item in waiting:
             if item.request is not None and await _is_mined(client, item):
-                await guard.check(client, outbox, "erase", [(item.request.batch, item.request.record)])
-                return
+                mined.setdefault(item.file_hash, (item.request.batch, item.request.record))
+        if mined:
+            await guard.check(client, outbox, "erase", list(mined.values()))
 
 
 async def _narrowed(client: NodeApi, outbox: Outbox, plans: list[_Plan], guard: LossGuard) -> list[_Plan]:

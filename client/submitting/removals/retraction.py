@@ -125,14 +125,14 @@ async def plan_retractions(
 async def plan_image_retractions(
     client: NodeApi,
     outbox: Outbox,
-    paths: Sequence[Path],
+    given: Sequence[Path | WithdrawalTarget],
     *,
     key: bytes,
     reason: str,
     guard: LossGuard = DEFAULT_GUARD,
     keep_attached: bool = False,
 ) -> RetractionPlan:
-    """Plan the withdrawals of the images in `paths`, which are files, folders, archives or parts of shards.
+    """Plan the withdrawals of several images. A path is a file, a folder, an archive or part of a shard.
 
     An image is skipped with a warning if it is not registered or is already withdrawn.
     An interrupted run can therefore be repeated. A withdrawn image that is still served as an
@@ -145,7 +145,8 @@ async def plan_image_retractions(
     check_final_blocks(await client.status(), is_removal=True)  # the lost blocks may have the target
     reason += KEEP_ATTACHED_TAG if keep_attached else ""
     is_admin = await is_administrator(client, key)
-    images = await in_thread(_hash_images, paths)
+    images = await in_thread(_hash_images, [item for item in given if isinstance(item, Path)])
+    images += ((item.digest.hex(), item) for item in given if isinstance(item, WithdrawalTarget))
     found = () if keep_attached else await client.find([target.digest for _, target in images])
     still_served = {image.hash for image in found if image.attached_by}
     chosen, left = dict[RegistrationRecord, None](), dict[str, RegistrationRecord]()
