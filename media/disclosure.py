@@ -1,18 +1,31 @@
-"""Names the kinds of private things that facechain publishes only if their author asks for exactly that.
+"""Names the kinds of private things that facechain publishes only on request, and words a refusal's ways forward.
 
 The command's `--disclose KIND`, Python's `disclose=[...]` and the HTTP parameter `disclose` all take these values.
-`client.submitting.gate` has the check for each.
+`media.privacy.rules` has the rules for each.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final, Literal, Self
+
+from facechain.consensus.base.exit_codes import ReportedError, advice_of
+from facechain.consensus.base.steps import Plan, Step, StepKind
+
+LEAVE_OUT: Final = False
+type Options = Mapping[str, str | Literal[False] | None]
+"""Options of a command with their values. A flag has None, and an option that is to be removed has `LEAVE_OUT`."""
+type Spelling = Callable[[Options], str | None]
+"""Says how to try again with these options. It returns None if its interface lacks one."""
+
+_STRICTEST_FIRST: Final = ("--encrypt", "--private", "--unpublished", "--no-objects")
 
 
 class Disclosure(StrEnum):
     """Something private that an author may choose to make public."""
 
     CROPS = "crops"
-    """Faces from `facechain crop`."""
+    """Real faces: crops, training images and references."""
     WITHHELD = "withheld"
     """Images that were submitted as unpublished, private or encrypted."""
     PROMPTS = "prompts"
@@ -36,3 +49,80 @@ def read_disclosures(given: Iterable[str] | str) -> frozenset[Disclosure]:
     if unknown := names.difference(Disclosure):
         raise ValueError(f"{min(unknown)[:40]!r} cannot be disclosed; the kinds are {', '.join(Disclosure)}")
     return frozenset(map(Disclosure, names))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Refusal:
+    """What one rule holds against some images."""
+
+    reason: str
+    """A sentence that names the files."""
+    kind: Disclosure | None = None
+    """None if nothing can allow it."""
+    safer_option: str | None = None
+    """A flag such as `--private`, with which nothing would be disclosed."""
+    safer_step: str | None = None
+    """Something else that the author can do instead."""
+    change: Options | None = None
+    """The options with which the refused command takes that step, if it is a command that has them."""
+
+
+def in_python(options: Options) -> str | None:
+    """Spell the options of a command as the keywords of its function."""
+    if LEAVE_OUT in options.values():
+        return None
+    arguments = (
+        "upload=False"
+        if name == "--no-objects"
+        else f"{name[2:]}={(value.split(',') if name == '--disclose' else value) if value else True!r}"
+        for name, value in options.items()
+    )
+    return f"pass {', '.join(arguments)}"
+
+
+class PrivacyRefusedError(ReportedError):
+    """Base class of the errors with which the client, `mark` and the producer report refusals."""
+
+    kinds: tuple[str, ...] = ()
+    """The values for `disclose` with which the batch would pass. Empty if nothing can allow it."""
+    _undone = "published"
+    _refusals: tuple[Refusal, ...] = ()
+    _disclosed: tuple[str, ...] = ()
+
+    @classmethod
+    def of(
+        cls, refusals: Sequence[Refusal], kinds: Collection[Disclosure] = (), disclosed: Iterable[str] = ()
+    ) -> Self:
+        """Combine the refusals of images whose author has `disclosed` other kinds. `kinds` default to their own."""
+        refusals = [item for item in refusals if item.kind is None] or refusals
+        error = cls(
+            f"nothing was {cls._undone}, because {'; and '.join(item.reason for item in refusals if item.reason)}"
+        )
+        error.kinds = tuple(dict.fromkeys(map(str, kinds or filter(None, (item.kind for item in refusals)))))
+        error._refusals, error._disclosed = tuple(refusals), tuple(disclosed)
+        error.advice = error.ways_forward(cls._spell)
+        return error
+
+    @staticmethod
+    def _spell(options: Options) -> str | None:
+        return in_python(options)
+
+    def ways_forward(self, spell: Spelling, *, first: str | None = None) -> Plan:
+        """Return the steps that the author can take, the safest first. `first` replaces the safer ones."""
+        if not self._refusals:
+            return Plan(advice_of(self))
+        steps = []
+        for item in self._refusals:
+            changed = item.change and spell(item.change)
+            steps.append(Step(item.safer_step or "", *((": ", changed) if changed else ())))
+        options = {item.safer_option for item in self._refusals}
+        option = next((name for name in _STRICTEST_FIRST if name in options and None not in options), None)
+        if safer := option and spell({option: None}):
+            steps.append(Step("to keep the files from the public, ", safer))
+        override = self.kinds and spell({"--disclose": ",".join(sorted({*self._disclosed, *self.kinds}))})
+        return Plan(
+            *([first] if first else sorted(dict.fromkeys(steps), key=lambda step: step.command is None)),
+            Step("if you mean to disclose this permanently, ", override, kind=StepKind.REPEATS)
+            if override
+            else None,
+        )

@@ -3,6 +3,7 @@
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.system.errors import ExplainedError
 
+from .disclosure import Options, PrivacyRefusedError, in_python
 from .option_advice import WITHOUT_WATERMARK
 
 
@@ -41,16 +42,22 @@ class CertificateError(MarkError):
     """A certificate or its private key cannot be used to sign C2PA manifests."""
 
 
-class CropsRefusedError(MarkError):
-    """Images from `facechain crop`, or a sheet of real faces, would be marked as AI-generated."""
-
+class _RefusedBeforeWriting(MarkError, PrivacyRefusedError):
     exit_code = ExitCode.REFUSED
+    code = "disclosure-refused"
+    _undone = "written"
+
+    @staticmethod
+    def _spell(options: Options) -> str | None:
+        return in_python(options) if options.keys() <= {"--disclose", "--reference"} else None
 
 
-class UnfilteredRefusedError(MarkError):
-    """Generated faces that may be copies of their generator's training faces would be marked as AI-generated."""
+class CropsRefusedError(_RefusedBeforeWriting):
+    """Real faces, or a sheet of them, would be marked or produced as AI-generated."""
 
-    exit_code = ExitCode.REFUSED
+
+class UnfilteredRefusedError(_RefusedBeforeWriting):
+    """Generated faces that may be copies of their generator's training faces would be marked, or made without a filter."""
 
 
 class TargetExistsError(MarkError):

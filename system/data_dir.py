@@ -41,6 +41,12 @@ def default_data_dir() -> Path:
     return platformdirs.user_data_path(APPLICATION, appauthor=False).absolute()
 
 
+def usual_data_dir() -> Path:
+    """Return the data directory of a command without `--data-dir`."""
+    named = os.environ.get(DATA_DIR_VARIABLE)
+    return Path(named).expanduser().absolute() if named else default_data_dir()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataDir:
     """The paths of the files and folders in a data directory."""
@@ -96,6 +102,11 @@ class DataDir:
     def names(self) -> Path:
         """The folder in which `facechain produce --images` keeps the names that private batches omit."""
         return self.root / "names"
+
+    @property
+    def image_index(self) -> Path:
+        """The SQLite database with what facechain has learned about images, such as that a run trained on them."""
+        return self.root / "image-index.sqlite"
 
     @property
     def audits(self) -> Path:

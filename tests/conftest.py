@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, settings
 from facechain.cli.main import _GC_THRESHOLDS
 from facechain.client.auditing.trust import cut_off
 from facechain.node.keys import pkcs8
+from facechain.system.data_dir import DataDir, default_data_dir
 from support import hung_processes, light_installation, run_report
 from support.warm_start import use_real_program, warm_facechain
 
@@ -177,6 +178,12 @@ def _own_folders_and_settings(tmp_path_factory: pytest.TempPathFactory) -> Itera
         for name in USER_FOLDERS:
             patch.setenv(name, str(home / name.lower()))
         yield
+
+
+@pytest.fixture(autouse=True)
+def _no_images_of_other_tests(_own_folders_and_settings: None) -> None:
+    """Forget the images that earlier tests have shown to the default data directory, which every gate consults."""
+    DataDir(root=default_data_dir()).image_index.unlink(missing_ok=True)
 
 
 @pytest.fixture

@@ -81,21 +81,28 @@ def load_faces(
     people: PeopleRule | None = None,
     rules: ReadingRules | None = None,
     quiet: bool = False,
+    remembers: bool = True,
 ) -> FaceSet:
-    """Load a data set of face images. Unless `quiet`, show a progress bar and report which images were skipped.
+    """Load a data set of real faces. Unless `quiet`, show a progress bar and report which images were skipped.
 
     By default, the loader guesses whether each subfolder holds the images of one person. If `people` is
     `TABLES_OR_FOLDERS`, it takes that for granted. `rules` are those of an existing training run; by default the
-    latest apply.
+    latest apply. With `remembers`, the faces are added to the data directory's index.
     """
-    from facechain.gan.real_faces.datasets import open_dataset
+    from facechain.gan.real_faces.datasets import open_dataset, remember_real
     from facechain.gan.real_faces.identities import PeopleRule
     from facechain.gan.real_faces.reading_rules import LATEST_RULES
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
         faces = open_dataset(
-            path, resolution=resolution, progress=lambda _: advance(1), rules=rules or LATEST_RULES
+            path,
+            resolution=resolution,
+            progress=lambda _: advance(1),
+            rules=rules or LATEST_RULES,
+            as_real=True,
         )
+    if remembers:
+        remember_real(faces)
     if people is PeopleRule.TABLES_OR_FOLDERS:
         faces = faces.named_by(people)
     if not quiet:

@@ -1,8 +1,8 @@
 """Submits a batch of images to a node and reports the progress, for the commands `submit` and `produce`."""
 
 import signal
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import pairwise
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from facechain.cli.errors import ARGUMENTS, CommandError, UsageError, changed_command
-from facechain.client.submitting.gate.refusal import DisclosureRefusedError
+from facechain.consensus.base.steps import Step
 from facechain.media.dataset.published_model import RISKS, PublishedModel
 from facechain.node.settings.known_network import known_network
 
@@ -20,7 +20,7 @@ from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
 from .output import facts, say, say_left_out, say_warning
 from .progress import Progress, bars
-from .questions import require_yes
+from .questions import advising_commands, require_yes
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -131,23 +131,6 @@ def _submit_arguments(request: SubmitRequest) -> list[str]:
     return [*words, *(flag for flag, is_set in flags.items() if is_set)]
 
 
-@contextmanager
-def advising_commands(arguments: Sequence[str] | None = None, *, can_withhold: bool = True) -> Iterator[None]:
-    """Give a refusal by the gate its ways forward as commands. `arguments` default to those of the running one.
-
-    `can_withhold` says whether that command accepts options such as --private.
-    """
-
-    def spell(options: Mapping[str, str | None]) -> str | None:
-        return changed_command(options, arguments) if can_withhold or "--disclose" in options else None
-
-    try:
-        yield
-    except DisclosureRefusedError as error:
-        error.advice = error.ways_forward(spell)
-        raise
-
-
 def in_this_thread() -> RunBlocking:
     """Return a replacement for `in_thread` whose function Ctrl-C interrupts at once. Call this outside the event loop.
 
@@ -180,14 +163,14 @@ def _typed_node_options() -> list[str]:
     return found
 
 
-def say_meant_command(mistakes: Sequence[LikelyMistake], folder: BatchFolder | None = None) -> None:
-    """Print the running command with the options that follow from an earlier version, if there are any."""
+def meant_command(mistakes: Sequence[LikelyMistake], folder: BatchFolder | None) -> str | None:
+    """Return the advice to run the command with the options that avoid these mistakes, if there are any."""
     options: dict[str, str | None] = {}
     for name, value in (option for mistake in mistakes for option in mistake.options):
         options |= {f"{name}={value}": None} if name == "--attach" else {name: value}  # that one is repeated
-    if options:
-        ask = {"--ask": None} if folder is not None and folder.file_list is not None else {}
-        say(f"If that is not what you meant, {changed_command({**ask, **options})}")
+    ask = {"--ask": None} if folder is not None and folder.file_list is not None else {}
+    condition = next((mistake.condition for mistake in mistakes if mistake.options), "")
+    return Step(f"if {condition}, ", changed_command({**ask, **options})) if options else None
 
 
 def warn_and_ask(
@@ -214,8 +197,7 @@ def warn_and_ask(
     for mistake in mistakes:
         say_warning(f"{mistake.warning}")
     if is_due and not yes:
-        say_meant_command(mistakes, folder)
-        require_yes(question, is_waived=False, undone="signed")
+        require_yes(question, is_waived=False, undone="signed", safer=meant_command(mistakes, folder))
 
 
 def listing_rows(registered: Counted, attached: Counted) -> Iterator[tuple[str, str]]:

@@ -14,13 +14,11 @@ from facechain.cli.common.options import api_option, data_dir_option, examples, 
 from facechain.cli.common.output import emit, say, say_left_out
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import advising_commands
 from facechain.cli.common.submit_options import disclose_option
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
-from facechain.cli.errors import changed_command
 from facechain.cli.help_pages import USUAL
-from facechain.consensus.base.steps import Plan, Step
-from facechain.media.errors import CropsRefusedError, UnfilteredRefusedError
 from facechain.media.watermark.strength import WatermarkStrength
 
 if TYPE_CHECKING:
@@ -185,25 +183,18 @@ def mark(
         open_marker(mark_signer, origin, data_dir, watermarks, options) as marker,
         recording_watermarks(data_dir.root, origin.author, out, partial(ask_node, api, data_dir)) as own,
         bars() as progress,
+        advising_commands(can_withhold=False),
     ):
-        try:
-            report = mark_files(
-                pictures,
-                out,
-                marker.recognizing(own),
-                watermark=watermarks is not None,
-                on_progress=progress,
-                on_left_out=say_left_out,
-                disclose=disclose,
-            )
-        except CropsRefusedError as error:
-            override = Step("if the faces are synthetic, ", changed_command({"--disclose": "crops"}))
-            error.advice = Plan("leave out the images of real people", override)
-            raise
-        except UnfilteredRefusedError as error:
-            override = Step("if you accept that risk, ", changed_command({"--disclose": "unfiltered"}))
-            error.advice = Plan("make the faces with `produce --mark`, which filters them", override)
-            raise
+        report = mark_files(
+            pictures,
+            out,
+            marker.recognizing(own),
+            watermark=watermarks is not None,
+            on_progress=progress,
+            on_left_out=say_left_out,
+            disclose=disclose,
+            data_dir=data_dir.root,
+        )
     _print(report, as_json=as_json)
 
 

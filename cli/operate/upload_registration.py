@@ -49,6 +49,7 @@ from facechain.client.submitting.submitter import Submitter
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.disclosure import Options
 from facechain.media.errors import CertificateError, SigningError, WatermarkSizeError
 from facechain.media.option_advice import spelled_for
 from facechain.node.api.base.error_responses import RULE_STATUS, ApiProblem
@@ -433,7 +434,7 @@ def _write_archive(content: bytes, file: Path) -> None:
     file.write_bytes(content)
 
 
-def _in_query(options: Mapping[str, str | None]) -> str | None:
+def _in_query(options: Options) -> str | None:
     """Return how an HTTP client passes these options of `facechain submit`, of which it has only one."""
     return f"add disclose={options['--disclose']}" if "--disclose" in options else None
 

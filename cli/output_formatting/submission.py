@@ -96,8 +96,12 @@ def plan_lines(
 
     `listed` has the rows that name the registered and the attached files.
     """
-    is_public = plan.publication == "published"
+    is_public = plan.publication == "published" and not plan.already_public
     files = _PUBLISHED_AS["encrypted" if request.encrypt else plan.publication]
+    if plan.already_public == plan.images:
+        files = _PUBLISHED_EARLIER if plan.publication == "published" else _PUBLISHED_AS[plan.publication]
+    elif plan.already_public:
+        files += f", except for {counted(plan.already_public, 'image')} of which more is public already"
     if is_public and not request.upload:
         files = "not uploaded: the hashes are public, and the files may be uploaded later"
     author = author_text(request.author, author_name) if request.author else "not chosen yet; pass --key"

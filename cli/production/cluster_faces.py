@@ -88,12 +88,12 @@ def cluster(
     from facechain.gan.models.generators.copy_details import is_framed_as_portrait
     from facechain.gan.models.latents import parse_seed
     from facechain.gan.producing.clusters.files import (
-        label_sheets,
         shown_images,
         write_clustering,
         write_umap,
     )
     from facechain.gan.producing.clusters.stage_record import clustering_record, stages_before_clustering
+    from facechain.media.privacy.image_index import ImageIndex
 
     check_result_folder(out)
     if earlier is not None:
@@ -111,8 +111,7 @@ def cluster(
     digest = write_clustering(result, faces.names, previews, out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed), images=previews)
-    if stored.has_real_faces(shown_images(result)):
-        label_sheets(out)
+    stored.remember_charts(out, shown_images(result), ImageIndex.usual())
     source = before[-1].label if before else None
     record = clustering_record(result, options, source, shape=faces.images.shape[1:3])
     write_stages(out, extend(before, record), stored.verdict())

@@ -1,5 +1,6 @@
 """`facechain crop` makes a data set of aligned faces from ordinary photographs."""
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ from facechain.cli.common.options import examples, file_option, folder_option, j
 from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import can_ask
 from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
@@ -51,6 +53,12 @@ if TYPE_CHECKING:
     exists=True,
     help="Model file for the YuNet face detector. [default: downloaded once from huggingface.co]",
 )
+@click.option(
+    "--missing",
+    type=click.Choice(["set-aside", "keep"]),
+    help="What to do with crops whose photographs are gone. Set them aside if a person has withdrawn their consent, "
+    "and keep them if the photographs have only moved.  [default: ask]",
+)
 @json_option
 def crop(
     *,
@@ -62,27 +70,53 @@ def crop(
     folders_are_people: bool,
     detector: Path | None,
     as_json: bool,
+    missing: str | None = None,
 ) -> None:
     """Find, align and crop the faces in photographs, for training.
 
     PHOTOS is a folder or zip archive. Faces that are small, blurred, uncertain or duplicated are dropped. A
     person's name is carried over to labels.csv only from a photograph that shows one face.
 
-    Run the command again to continue after an interruption, or to add new photographs.
+    Run the command again to continue after an interruption, or after you have added or deleted photographs.
     """
     from facechain.gan.real_faces.cropping.crop_photographs import crop_photographs
     from facechain.gan.real_faces.cropping.face_crops import CropOptions
+    from facechain.gan.real_faces.cropping.missing_photographs import Answer, MissingPhotographsError
     from facechain.media.anonymization import open_detector
 
     options = CropOptions(size=size, min_face=min_face, min_sharpness=min_sharpness)
     finder = open_detector(detector)
+    arguments = [
+        word
+        for name, value in asdict(options).items()
+        for word in (f"--{name.replace('_', '-')}", str(value))
+    ]
+    arguments += ["--folders-are-people"] if folders_are_people else []
+    arguments += ["--detector", str(detector.resolve())] if detector else []
+
+    def ask(question: MissingPhotographsError) -> Answer | None:
+        if missing is None and can_ask():
+            say(question.message)
+            choices = click.Choice([answer.value for answer in Answer])
+            return Answer(click.prompt("Set these crops aside, or keep them?", type=choices, err=True))
+        return None if missing is None else Answer(missing)
+
     with bars() as progress:
         report = crop_photographs(
-            photos, out, finder, options, folders_are_people=folders_are_people, on_progress=progress
+            photos,
+            out,
+            finder,
+            options,
+            folders_are_people=folders_are_people,
+            on_progress=progress,
+            ask=ask,
+            arguments=arguments,
         )
     for line in report.statistics.lines():
         say(f"{photos}: {line}")
     _print(report, as_json=as_json)
+    if report.unanswered is not None:
+        raise report.unanswered
     raise_failures((item.source, item.error) for item in report.failed)
     if not report.people:
         raise UsageError(f"no usable face was found in {photos}")

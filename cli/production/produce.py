@@ -14,10 +14,10 @@ from facechain.cli.common.options import (
     Wait,
     examples,
 )
+from facechain.cli.common.questions import advising_commands
 from facechain.cli.common.stop_signals import until_stopped
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
-    advising_commands,
     read_predecessor,
     submit_request,
     warn_and_ask,
@@ -26,9 +26,8 @@ from facechain.cli.common.unused_names import unused_name
 from facechain.cli.common.watermark_options import WatermarkCommand
 from facechain.cli.errors import UsageError, advice_of, changed_command
 from facechain.client.base.asyncio_bridge import run_offline
-from facechain.client.submitting.gate.refusal import DisclosureRefusedError, NotConfirmedError, Refusal
-from facechain.media.disclosure import Disclosure
-from facechain.media.errors import CropsRefusedError
+from facechain.client.submitting.gate.refusal import NotConfirmedError
+from facechain.media.disclosure import PrivacyRefusedError
 from facechain.node.base.interpreter_tuning import tuned_interpreter
 
 from .next_steps import say_after_batch
@@ -49,6 +48,7 @@ from .producer_node import (
     open_delivery,
     run_rounds,
 )
+from .training_advice import train_again
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -214,8 +214,8 @@ def _keep_producing(
             print_warnings(producer, out)
             warn_and_ask(few_faces_mistakes(producer.verdict), yes=request.yes or not submit)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
-    except (DisclosureRefusedError, NotConfirmedError) as error:
-        raise UsageError(error.message, advice=advice_of(error)) from error
+    except (PrivacyRefusedError, NotConfirmedError) as error:
+        raise UsageError(error.without_advice(), advice=advice_of(error)) from error
 
 
 def _pass_gate_early(
@@ -231,18 +231,23 @@ def _pass_gate_early(
     """
     from facechain.client.submitting.gate.planned_batches import check_planned
     from facechain.consensus.statement import seed_commitment
+    from facechain.gan.models.generators.lineage import is_private
+    from facechain.gan.producing.planned_facts import planned_facts
 
-    options = producer.options
-    is_new = submit and not (out and out.exists())
-    has_secret_seed = is_new and out is not None and producer.has_seed and not options.public
+    options, generator = producer.options, producer.source.generator
+    if not submit or (out and out.exists()):
+        return
+    has_secret_seed = out is not None and producer.has_seed and not options.public
     check = partial(
         check_planned,
         outbox=target.outbox,
+        facts=planned_facts(producer, partial(train_again, producer.settings.index)),
+        disclose=options.disclose,
         seed_commitment=seed_commitment(options.seed) if has_secret_seed and options.seed else None,
         is_seed_random=options.is_seed_random,
-        disclose=options.disclose,
-        verdict=producer.verdict if is_new and options.public else None,
-        publishes_model=options.publish_model,
+        private_generator=generator.digest
+        if generator and options.publish_model and is_private(generator)
+        else None,
     )
     if has_secret_seed:
         target.ask(check)
@@ -276,12 +281,8 @@ def _open_producer(
 
     with ExitStack() as stack:
         with advising_commands():
-            try:
-                opening = open_producer(options, settings, out, begun_with=schedule.earlier_generator(out))
-                producer = stack.enter_context(opening)
-            except CropsRefusedError as error:
-                refusal = Refusal(reason=error.message, safer_step="leave out the images of real people")
-                raise DisclosureRefusedError.of([refusal], [Disclosure.CROPS], options.disclose) from error
+            opening = open_producer(options, settings, out, begun_with=schedule.earlier_generator(out))
+            producer = stack.enter_context(opening)
         if not request.upload:
             schedule.check_without_upload(producer, is_encrypted=request.encrypt)
         with moving_bars("build the release filter", quiet=producer.reference is None) as report:

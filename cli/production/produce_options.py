@@ -292,11 +292,11 @@ _OPTIONS: Final = (
         "--filter",
         "filter_kind",
         cls=LongNameOption,
-        type=click.Choice(("pixels", "face")),
+        type=click.Choice(("pixels", "face", "none")),
         default="pixels",
         help="How the release filter compares images. 'pixels' finds copies of a photograph. 'face' is slower "
         "and better at recognising other images of the same person, but misses noisy copies; it requires "
-        "the 'face' extra.",
+        "the 'face' extra. 'none' goes on without the training data.",
     ),
     file_option(
         "--recognizer",

@@ -15,9 +15,9 @@ from facechain.cli.common.durations import duration_seconds
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.options import Wait, add_options, bundle_options
 from facechain.cli.common.output import emit, say
+from facechain.cli.common.questions import advising_commands
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
-    advising_commands,
     for_target,
     open_author,
 )

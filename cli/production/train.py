@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from facechain.gan.base.device import Device
     from facechain.gan.models.config import TrainingConfig
     from facechain.gan.real_faces.datasets import FaceSet
+    from facechain.gan.real_faces.reading_rules import ReadingRules
     from facechain.gan.training.distributed import ProcessGroup
     from facechain.gan.training.loop import Tick
     from facechain.gan.training.resumed_settings import ResumedSettings
@@ -354,14 +355,16 @@ def _rehearse(
         copy_to_resume(options.out, newest, scratch)
     elif config.generator.family is Family.PORTRAIT:
         with explaining_lack_of_memory():
-            faces = load_faces(options.data, config.generator.resolution, people=config.people)
+            faces = _read_faces(options, None, remembers=False)
         for warning in data_warnings(faces, config.privacy.unit, checks_framing=False):
             say_warning(warning)
         training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
         if evaluate:
             evaluated_count(evaluate, training=len(training), held_out=len(held_out))
         return
-    run, faces = _open_run(replace(options, out=scratch), ALONE, weights, resume=resume, compiled=compiled)
+    run, faces = _open_run(
+        replace(options, out=scratch), ALONE, weights, resume=resume, compiled=compiled, is_dry_run=True
+    )
     with closing(run):
         _check_evaluation(run, evaluate)
         _warn_of_data(run, faces)
@@ -374,18 +377,23 @@ def _open_run(
     *,
     resume: bool,
     compiled: bool,
+    is_dry_run: bool = False,
 ) -> tuple[TrainingRun, FaceSet]:
     """Load the faces, and open a new or resumed run on them."""
     from facechain.gan.base.device import open_device
+    from facechain.gan.models.generators.lineage import remember_generator
     from facechain.gan.real_faces.reading_rules import rules_to_train
+    from facechain.media.privacy.image_index import ImageIndex
 
     config, out, data = options.config, options.out, options.data
     if not resume:
         options.refuse_to_overwrite_finished_run()
     with explaining_lack_of_memory():
         where = open_device(options.device, bf16=config.bf16, number=group.local_rank)
-        side, rules = config.generator.resolution, rules_to_train(out, resume=resume)
-        faces = load_faces(data, side, people=config.people, quiet=not group.leads, rules=rules)
+        remembers, rules = group.leads and not is_dry_run, rules_to_train(out, resume=resume)
+        faces = _read_faces(options, rules, remembers=remembers, quiet=not group.leads)
+        for source in weights.sources if weights is not None and remembers else ():
+            remember_generator(source, ImageIndex.usual())
         make_run = _run_maker(
             config, out, data, faces, options.detector, device=where, group=group, resume=resume
         )
@@ -393,6 +401,18 @@ def _open_run(
             holdout_share=options.holdout_share, compiled=compiled, start=weights, data_name=options.data_name
         )
         return run, faces
+
+
+def _read_faces(
+    options: TrainingAdvice, rules: ReadingRules | None, *, remembers: bool, quiet: bool = False
+) -> FaceSet:
+    from facechain.gan.real_faces.cropping.missing_photographs import check_consent
+    from facechain.media.privacy.image_index import ImageIndex
+
+    side, people = options.config.generator.resolution, options.config.people
+    faces = load_faces(options.data, side, people=people, rules=rules, quiet=quiet, remembers=remembers)
+    check_consent(faces, options.data, ImageIndex.usual())
+    return faces
 
 
 def _run_maker(

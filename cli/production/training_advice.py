@@ -4,6 +4,7 @@ import os
 import re
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
     from facechain.gan.models.config import TrainingConfig
     from facechain.gan.training.next_run import NextRun
+    from facechain.media.privacy.image_index import ImageIndex
 
 _SMALLER: Final = "train smaller networks, or use fewer faces"
 _UNKNOWN_START: Final = "GENERATOR"
@@ -176,6 +178,38 @@ class TrainingAdvice:
         if self.start:
             return self.start
         return (str(find_built_in(bytes.fromhex(self.config.start_sha256)) or _UNKNOWN_START),)
+
+
+def train_again(index: ImageIndex, run: Path, data: Path) -> str:
+    """Return the advice to train a new generator on `data`, with the settings and the starting weights of `run`."""
+    from facechain.gan.models.checkpoints import GENERATOR_FILE
+    from facechain.gan.models.generators.load_generator import file_digest
+    from facechain.gan.training.next_run import repeated
+    from facechain.gan.training.resumed_settings import read_resumed_settings
+    from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES
+    from facechain.media.privacy.image_index import Fact
+
+    if (own := read_resumed_settings(run)) is None:
+        return Step(
+            "run ", Command(join_words(["facechain", "train", "--data", str(data), "--out", f"{run}-new"]))
+        )
+    start = bytes.fromhex(own.config.start_sha256)
+    parents = (Path(os.fsdecode(parent)) for parent in index.values(start, Fact.RUN))
+    files = (
+        file for parent in parents for file in parent.rglob(GENERATOR_FILE) if file_digest(file) == start
+    )
+    advice = TrainingAdvice(
+        config=own.config,
+        data=data,
+        out=run,
+        start=tuple(map(str, islice(files, 1))),
+        holdout_share=own.holdout_share,
+        checkpoint_images=DEFAULT_CHECKPOINT_IMAGES,
+        detector=None,
+        device="auto",
+        processes=1,
+    )
+    return advice._run(repeated(own.config))  # noqa: SLF001 - of this module
 
 
 def checkpoint_interval(out: Path | None, option: int, *, resume: bool) -> int:

@@ -11,8 +11,9 @@ from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import Wait, is_default
 from facechain.cli.common.output import emit, say, say_detail, say_error, say_warning
 from facechain.cli.common.progress import bars
+from facechain.cli.common.questions import spell_options
 from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
-from facechain.cli.errors import CommandError, UnreachableError, UsageError, changed_command, describe
+from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.client.administering.lost_decisions import LostDecision, find_lost_decisions
 from facechain.client.base.low_level_client import NodeApi
@@ -89,7 +90,7 @@ def _with_commands(error: CommandError, target: SubmissionTarget) -> CommandErro
     """Give the gate's refusal of a waiting draft its ways forward."""
     if isinstance(error, DisclosureRefusedError) and error.saved_as is not None:
         drop = Step("to discard the draft, run ", drop_command(error.saved_as, target.outbox.data_dir))
-        error.advice = error.ways_forward(changed_command, first=drop)
+        error.advice = error.ways_forward(spell_options, first=drop)
     return error
 
 

@@ -29,15 +29,14 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.progress import bars
-from facechain.cli.common.questions import yes_option
+from facechain.cli.common.questions import advising_commands, yes_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
-    advising_commands,
     for_target,
     in_this_thread,
     listing_rows,
+    meant_command,
     read_predecessor,
-    say_meant_command,
     say_skipped,
     submit_request,
     target_options,
@@ -48,14 +47,12 @@ from facechain.cli.common.submit_options import (
     title_option,
     verbose_receipt_option,
 )
-from facechain.cli.errors import ARGUMENTS, CommandError, ExitCode, UsageError, changed_command
+from facechain.cli.errors import ARGUMENTS, CommandError, ExitCode, UsageError, changed_command, describe
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.submission import plan_lines, receipt_lines
 from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Step
-
-from .outbox import warn_of_damaged
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
@@ -214,6 +211,8 @@ def submit(
 
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
+    from facechain.client.submitting.outbox.batch_index import BatchIndex
+
     _refuse_arguments(has_batch=batch is not None)
     request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), yes=yes, **choices)
     if upload_only:
@@ -239,7 +238,8 @@ def submit(
             must_ask=ask,
             on_receipt=partial(_emit, as_json=as_json, verbose=verbose),
         )
-        warn_of_damaged(target.data_dir, with_statements=False)
+        for damage in filter(None, (batch.damage() for batch in BatchIndex(target.outbox).unfinished())):
+            say_warning(describe(damage))
         if wait is Wait.FINAL:
             await_final(target, [receipt])
     return None
@@ -350,7 +350,8 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
     plan, folder, name = _with_optional_node(target, check, needs_node=request.network is None)
     for warning in dict.fromkeys((*plan.warnings, *plan.likely_mistakes)):
         say_warning(warning)
-    say_meant_command(mistakes, folder)
+    if safer := meant_command(mistakes, folder):
+        say(safer)
     return plan, folder, name
 
 

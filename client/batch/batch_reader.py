@@ -445,8 +445,8 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         clustering=facts.reference("clustering", stages),
         filter=facts.reference("filter", stages),
         large_files=_large_files(source, images),
-        content=PrivateContent(
-            crop_folders=(str(path),) if content.get(ORIGIN_FIELD) == REAL_FACES else (),
+        content=replace(
+            PrivateContent.of((), [str(path)] if content.get(ORIGIN_FIELD) == REAL_FACES else ()),
             verdict=verdict_on_files(path, source, names),
         ),
     )

@@ -11,6 +11,7 @@ from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from facechain.media.pixels.plain_images import hash_plain_images
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.privacy.rules import Finding
 from facechain.system.files.file_sources import Source
 from facechain.system.processes import process_wide_lock
 
@@ -138,17 +139,20 @@ def _facts(file: _File, pixels: Pixels, phash: bytes) -> ImageFacts:
 
 def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts:
     """Add what the file's metadata says, and the watermark that it declares."""
+    from facechain.media.marks.facts.fact_types import Origin
     from facechain.media.marks.origin_label import OriginLabel, read_origin_label
-    from facechain.media.marks.source_type_writer import states_composite
+    from facechain.media.marks.source_type_writer import stated_origins
 
-    label = read_origin_label(data)
+    label, origins = read_origin_label(data), stated_origins(data)
+    found = facts.disclosures or private_in(facts.name, data)
+    is_photograph = Origin.CAMERA in origins and Origin.COMPOSITE not in origins
     return replace(
         facts,
         watermark=examine_watermark(data, pixels, facts.pixel_hash),
         model=read_model(data),
         stand_ins=read_stand_ins(data),
-        disclosures=facts.disclosures or private_in(facts.name, data),
-        is_composite=states_composite(data),
+        disclosures=(*found, Finding.PHOTOGRAPH) if is_photograph else found,
+        is_composite=Origin.COMPOSITE in origins,
         has_covered_faces=label is OriginLabel.COVERED_FACES or states_covered_faces(data),
         has_replaced_faces=label is OriginLabel.REPLACED_FACES,
     )

@@ -20,65 +20,41 @@ from facechain.media.formats.identification import format_of
 from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.privacy.rules import Finding, Findings, merged
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import Source
 
 from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source, open_tree
 
-REAL_FACES = "real faces"
-SHEETS = "sheets of real faces"
-MEASUREMENTS = "a private run's measurements"
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrivateContent:
     """The private things in some files."""
 
-    files: dict[str, list[str]] = field(default_factory=dict)
-    """The names of the files, by what they have: one of the constants above, or a phrase of `sensitive_metadata`."""
-    crop_folders: tuple[str, ...] = ()
-    """The folders whose records say that they have real faces from `facechain crop`."""
-    attached_images: dict[bytes, str] = field(default_factory=dict)
-    """The names of the images that are published without being registered, by pixel hash."""
+    found: Findings = field(default_factory=dict)
+    attached_images: dict[tuple[bytes, bytes], str] = field(default_factory=dict)
+    """The names of the images that are published without being registered, by pixel hash and file hash."""
     verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
     """What the records beside and above the registered images say about their generators."""
-    unfiltered_attachments: tuple[str, ...] = ()
-    """The names of the attached files that may be copies of training faces, or generators that can make such copies."""
     private_generators: frozenset[bytes] = frozenset()
     """The hashes of the attached generators that were trained with differential privacy."""
-    packed_private_generators: tuple[str, ...] = ()
-    """The names of such generators inside attachments. The outbox would have no record that they are public."""
 
     @classmethod
-    def of(cls, found: Iterable[tuple[str, Iterable[str]]], crop_folders: tuple[str, ...] = ()) -> Self:
-        """Collect pairs of a file's name and what it has."""
-        files: dict[str, list[str]] = {}
-        for name, contents in found:
-            for what in contents:
-                files.setdefault(what, []).append(name)
-        return cls(files=files, crop_folders=crop_folders)
+    def of(cls, files: Iterable[tuple[str, Iterable[str]]], crop_folders: Sequence[str] = ()) -> Self:
+        """Collect pairs of a file's name and what it has. Folders with crops are named in place of their files."""
+        found = merged((what, name) for name, contents in files for what in contents)
+        return cls(found={**found, Finding.CROPS: crop_folders} if crop_folders else found)
 
     @classmethod
     def of_all(cls, parts: Sequence[PrivateContent]) -> Self:
         """Combine what was found in several groups of files."""
-        found = ((name, [what]) for part in parts for what, names in part.files.items() for name in names)
-        combined = cls.of(found, tuple(folder for part in parts for folder in part.crop_folders))
-        return replace(
-            combined,
+        return cls(
+            found=merged(*(part.found for part in parts)),
             attached_images=dict(item for part in parts for item in part.attached_images.items()),
             verdict=GeneratorVerdict.of_all(part.verdict for part in parts),
-            unfiltered_attachments=tuple(name for part in parts for name in part.unfiltered_attachments),
             private_generators=frozenset(digest for part in parts for digest in part.private_generators),
-            packed_private_generators=tuple(
-                name for part in parts for name in part.packed_private_generators
-            ),
         )
-
-    @property
-    def crops(self) -> tuple[str, ...]:
-        """The folders, or else the files, with faces from `facechain crop`."""
-        return self.crop_folders or tuple(self.files.get(REAL_FACES, ()))
 
 
 def private_in(name: str, data: bytes, *, hides_text: bool = False) -> tuple[str, ...]:
@@ -88,19 +64,18 @@ def private_in(name: str, data: bytes, *, hides_text: bool = False) -> tuple[str
     """
     if has_only_pixels(data) and not hides_text:
         return ()
-    from facechain.media.marks.facts.sensitive_metadata import PROMPTS, find_file_disclosures
+    from facechain.media.marks.facts.sensitive_metadata import find_file_disclosures
     from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 
-    found = list(find_file_disclosures(name, data))
-    if hides_text and PROMPTS not in found:
-        found.append(PROMPTS)
-    if read_origin_label(data) is OriginLabel.REAL_FACES:
-        found.append(REAL_FACES)
-    if has_sheet_keyword(data):
-        found.append(SHEETS)
-    if has_private_measurements(data):
-        found.append(MEASUREMENTS)
-    return tuple(found)
+    label = read_origin_label(data)
+    has = {
+        **dict.fromkeys(find_file_disclosures(name, data), True),
+        Finding.CROPS: label is OriginLabel.REAL_FACES,
+        Finding.UNFILTERED: label is OriginLabel.UNFILTERED,
+        Finding.SHEET: has_sheet_keyword(data),
+        Finding.MEASURED_FILES: has_private_measurements(data),
+    } | ({Finding.PROMPTS: True} if hides_text else {})
+    return tuple(what for what in has if has[what])
 
 
 def verdict_on_files(path: Path, source: Source, names: Iterable[str]) -> GeneratorVerdict:
@@ -119,28 +94,30 @@ def in_attached_generator(name: str, digest: bytes, file: IO[bytes]) -> PrivateC
         return PrivateContent()
     if generator.is_private:
         return PrivateContent(private_generators=frozenset({digest}))
-    return PrivateContent(unfiltered_attachments=(name,))
+    return PrivateContent.of([(name, [Finding.UNFILTERED_ATTACHMENT])])
 
 
 def in_report(name: str, start: bytes) -> PrivateContent:
     """Examine an attachment that begins with `start`, and may be a page from `facechain report`."""
-    contents = read_report_label(start)
-    kinds = {ReportContent.REAL_FACES: SHEETS, ReportContent.MEASUREMENTS: MEASUREMENTS}
-    return PrivateContent(
-        files={what: [name] for content, what in kinds.items() if content in contents},
-        unfiltered_attachments=(name,) if ReportContent.UNFILTERED in contents else (),
-    )
+    findings = {
+        ReportContent.REAL_FACES: Finding.SHEET,
+        ReportContent.MEASUREMENTS: Finding.MEASURED_FILES,
+        ReportContent.UNFILTERED: Finding.UNFILTERED_ATTACHMENT,
+    }
+    return PrivateContent.of([(name, [findings[content] for content in read_report_label(start)])])
 
 
 def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateContent:
     """Examine a file that is published without being registered. `verdict` is that on the images of its folder."""
-    copies = (name,) if verdict.may_be_copies and format_of(data) is not None else ()
+    copies = [Finding.UNFILTERED_ATTACHMENT] if verdict.may_be_copies and format_of(data) is not None else []
     try:
         pixels = decode_image(data)
     except ImageRejected:  # what cannot be decoded was never registered
-        return replace(PrivateContent.of([(name, private_in(name, data))]), unfiltered_attachments=copies)
-    content = PrivateContent.of([(name, private_in(name, data, hides_text=has_hidden_text(pixels)))])
-    return replace(content, attached_images={pixel_hash(pixels): name}, unfiltered_attachments=copies)
+        return PrivateContent.of([(name, [*private_in(name, data), *copies])])
+    found = private_in(name, data, hides_text=has_hidden_text(pixels))
+    renamed = [Finding.UNFILTERED_ATTACHMENT if what == Finding.UNFILTERED else what for what in found]
+    content = PrivateContent.of([(name, [*renamed, *copies])])
+    return replace(content, attached_images={(pixel_hash(pixels), sha256(data)): name})
 
 
 def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
@@ -160,7 +137,7 @@ def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
             ends, digest = ends_and_hash(packed.pieces())
             content = in_attached_generator(packed.path, digest, io.BytesIO(ends))
             if content.private_generators:
-                content = PrivateContent(packed_private_generators=(packed.path,))
+                content = PrivateContent.of([(packed.path, [Finding.PACKED_GENERATOR])])
             found.append(content)
     return PrivateContent.of_all(found)
 
@@ -169,7 +146,7 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
     """Examine the files at `path` that have one of these hashes. A file that cannot be read is not uploaded either."""
     found, names = [], []
     with suppress(FileRejected, OSError), open_source(path, keep_broken=True) as source:
-        found.append(PrivateContent(crop_folders=origin_of_source(source, [path]).real_faces))
+        found.append(PrivateContent.of((), origin_of_source(source, [path]).real_faces))
         search = VerdictSearch(source)
         for name in source.names:
             with suppress(FileRejected):

@@ -14,7 +14,7 @@ from facechain.consensus.image_records import Record, Records
 from facechain.consensus.withhold_or_erase_requests import Publication
 
 if TYPE_CHECKING:
-    from .queue import BatchKey, ImageQueue, PendingBatch
+    from .queue import ImageQueue, PendingBatch
 
 
 def draft_of(
@@ -25,17 +25,7 @@ def draft_of(
     `images` has each image's record (its exact hashes) and perceptual hash. `author` is the public key that
     will sign.
     """
-    return draft_of_images(batch.kind, batch.size, batch.seed, images, author)
-
-
-def draft_of_images(
-    kind: BatchKey,
-    size: tuple[int, int],
-    seed: bytes | None,
-    images: list[tuple[Record, bytes]],
-    author: bytes,
-) -> tuple[Draft, Records, tuple[bytes, ...]]:
-    """Do the work of `draft_of` for images that need not be queued yet."""
+    kind, size, seed = batch.kind, batch.size, batch.seed
     records = Records.of(record for record, _ in images)
     folder = BatchFolder(
         path=Path(),

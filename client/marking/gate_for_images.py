@@ -5,24 +5,26 @@ Whatever has been queued is delivered without a further check, because a custome
 
 import asyncio
 import io
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import UsageError
 from facechain.client.base.transport import CONNECTIONS_MAX
-from facechain.client.batch.private_content import REAL_FACES, SHEETS, PrivateContent, private_in
+from facechain.client.batch.private_content import PrivateContent, private_in
 from facechain.client.submitting.gate.candidate import Candidate
 from facechain.client.submitting.gate.checks import try_gate
-from facechain.client.submitting.gate.refusal import DisclosureRefusedError, in_python
-from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.client.submitting.gate.refusal import DisclosureRefusedError
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.disclosure import Options, in_python
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
 from facechain.media.marks.facts.prompts_hidden_in_pixels import read_hidden_text
-from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
+from facechain.media.pixels.pixel_hashing import file_hash
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import copy_rows
+from facechain.media.privacy.rules import Finding, with_known
 
-from .batch_drafts import draft_of_images
 from .recognize_own_images import ASK_SECONDS
 
 if TYPE_CHECKING:
@@ -54,7 +56,7 @@ class NodeQuestions:
                 return False
             try:
                 async with asyncio.timeout(ASK_SECONDS):
-                    return await try_gate(candidate)
+                    return await try_gate(candidate) is not None
             except TimeoutError:
                 self._timeouts += 1
                 return False
@@ -76,55 +78,51 @@ async def check_marked(
     """
     is_published = kind.publication is Publication.PUBLISHED
     found = await in_thread(_private_content, given, marked.data if is_published else None)
-    hashes = [marked.pixel_hash]
-    if (
-        kind.publication is not Publication.PRIVATE
-    ):  # a watermark changes the hash, but not what the image shows
-        hashes.append(await in_thread(_pixel_hash_of, given))
-    images = [
-        (
-            Record(
-                pixel_hash=digest, file_hash=file_hash(marked.data), generator_index=0, cluster=NO_CLUSTER
-            ),
-            marked.phash,
-        )
-        for digest in dict.fromkeys(hashes)
-    ]
-    draft, records, _ = draft_of_images(kind, kind.size, None, images, author.key.public)
+    # A watermark changes the hashes, but not what the image shows.
+    original, index = await in_thread(_hashes_of, given), BatchIndex(outbox)
+    known = [(NAME, image) for image in (await in_thread(index.look_up, [original])).values()]
     candidate = Candidate(
         client=node.client,
         outboxes=[outbox],
-        draft=replace(draft, network=author.network_id, with_objects=is_published, disclose=disclose),
-        records=records,
-        content=PrivateContent.of([(NAME, found)]),
+        author=author.key.public,
+        network=author.network_id,
+        publication=kind.publication,
+        uploads=is_published,
+        disclose=disclose,
+        images=[
+            (digest, file_hash(marked.data)) for digest in dict.fromkeys((marked.pixel_hash, original[0]))
+        ],
         describe=lambda _: NAME,
-        reads_archive=False,  # a service has thousands of archived batches, and this runs for each image
+        content=PrivateContent(found=with_known({what: [NAME] for what in found}, known)),
     )
     # The usual image gets a new watermark and stays unpublished. It never waits for a node.
     needs_node = is_published or marked.watermark is None or marked.is_unchanged
     try:
         if not (needs_node and await node.has_passed(candidate)):
-            await try_gate(replace(candidate, client=None, reads_archive=is_published))
+            await try_gate(replace(candidate, client=None))
     except DisclosureRefusedError as error:
         error.advice = error.ways_forward(_in_mark) if error.kinds else error.advice
         raise
+    if known:  # a customer's image needs no row, because its copy is registered at once
+        await in_thread(index.images.add, copy_rows([(original[0], marked.pixel_hash)]))
 
 
-def _in_mark(options: Mapping[str, str | None]) -> str:
+def _in_mark(options: Options) -> str | None:
     """Spell options of `facechain submit` as the keywords of `mark`."""
-    if "--disclose" in options:
+    if options.keys().isdisjoint({"--unpublished", "--private", "--encrypt", "--no-objects"}):
         return in_python(options)
     return "pass publish=False" + ("" if "--unpublished" in options else ", perceptual_hash=False")
 
 
-def _pixel_hash_of(given: Markable) -> bytes:
+def _hashes_of(given: Markable) -> list[bytes]:
+    """Return the pixel hash of the caller's image, followed by its file hash if it is a file."""
     from facechain.media.marks.encode_image import plain_image
 
     if isinstance(given, bytes | bytearray | memoryview):
-        return pixel_hash(decode_image(bytes(given)))
+        return hashes_of(bytes(given))
     file = io.BytesIO()
     plain_image(given).save(file, "PNG", compress_level=0)
-    return pixel_hash(decode_image(file.getvalue()))
+    return hashes_of(file.getvalue())[:1]
 
 
 def _private_content(given: Markable, published: bytes | None) -> set[str]:
@@ -148,7 +146,9 @@ def _private_content(given: Markable, published: bytes | None) -> set[str]:
     if published is not None:
         found.update(private_in(NAME, published, hides_text=read_hidden_text(published) is not None))
     if label is OriginLabel.REAL_FACES:
-        found.add(REAL_FACES)
+        found.add(Finding.CROPS)
+    if label is OriginLabel.UNFILTERED:
+        found.add(Finding.UNFILTERED)
     if has_sheet:
-        found.add(SHEETS)
+        found.add(Finding.SHEET)
     return found

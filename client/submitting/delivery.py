@@ -21,8 +21,10 @@ from facechain.client.submitting.checks.fixed_details import (
     author_name,
     check_registered_title,
 )
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import RESUME_COMMAND
 from facechain.client.submitting.publication import (
+    already_public,
     already_public_warnings,
 )
 from facechain.client.submitting.removals.shared_images import removed_images
@@ -45,6 +47,7 @@ from .statement_sender import StatementSender
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.gate.checks import Clearance
     from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
     from facechain.consensus.base.signing import LedgerKey
 
@@ -102,7 +105,7 @@ class BatchDelivery:
         self.receipt: SubmissionReceipt | None = None
         """The status of each of the batch's statements so far; None until they are being sent."""
 
-    async def run(self, *, wait: int) -> SubmissionReceipt:
+    async def run(self, clearance: Clearance, *, wait: int) -> SubmissionReceipt:
         """Send the batch's statements and image files to the node, and return the receipt.
 
         Return only once every statement that registers images has `wait` confirmations.
@@ -111,6 +114,7 @@ class BatchDelivery:
             ClientError: the node is unreachable or refuses, or the timeout expired. The attribute `receipt`
                 then says which statements are missing.
         """
+        clearance.check(await in_thread(self._saved.draft))
         await self._client.check_version()
         batch, warnings = await self._check(
             await prepare_batch(self._client, self._outbox, self._saved, self._lineage)
@@ -163,7 +167,11 @@ class BatchDelivery:
         client, chosen = self._client, batch.draft.publication
         if chosen is Publication.PUBLISHED:
             return []
-        warnings = [] if self._folder is None else await already_public_warnings(client, self._folder, chosen)
+        warnings = []
+        if (folder := self._folder) is not None:
+            warnings = await already_public_warnings(
+                client, folder, await already_public(client, folder, chosen)
+            )
         return warnings or await more_public_batch(client, batch.keys, batch.draft, batch.parts)
 
     async def _send_statements(self, sender: StatementSender) -> None:
@@ -235,6 +243,7 @@ def _save_receipt(upload: BatchUpload, *, is_finished: bool) -> SubmissionReceip
         receipt = replace(receipt, warnings=(*receipt.warnings, *_new_link_warnings(batch, receipt)))
     former = {"former_link": batch.given_link} if batch.given_link and not is_finished else {}
     batch.saved.keep_receipt(receipt.to_json() | former)
+    BatchIndex(batch.outbox).refresh(batch.saved)
     folder = batch.draft.folder if upload.folder is None else upload.folder.path
     warnings = [] if folder is None else note_registration(folder, batch.saved, receipt, batch.genesis.name)
     return replace(receipt, warnings=(*receipt.warnings, *warnings))

@@ -44,8 +44,10 @@ from facechain.media.dataset.image_groups import (
 )
 from facechain.media.disclosure import Disclosure
 from facechain.media.files.generator_verdict import FEW_FACES_WARNING, GeneratorVerdict
+from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import paths_matching
 from facechain.media.option_advice import SAY_YES
+from facechain.media.privacy.rules import Finding
 from facechain.system.errors import FileRejected
 
 from .batch_parts import all_parts, registered_records, stage_details
@@ -77,7 +79,9 @@ class LikelyMistake:
 
     warning: str
     options: tuple[tuple[str, str | None], ...] = ()
-    """The options of `submit`, with their values, that follow from an earlier version of the batch."""
+    """The options of `submit`, with their values, that avoid the mistake."""
+    condition: str = "that is not what you meant"
+    """When those options are right."""
     is_asked_about: bool = True
     """Whether the batch needs a yes. Otherwise going on harms nobody, and the warning only informs."""
 
@@ -92,11 +96,12 @@ async def likely_mistakes(
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
     found = _unprovable_portraits(folder)  # as it was read, because the draft adds stages
     folder, draft = await in_thread(draft_batch, outbox, folder, request)
-    judged = candidate or Candidate.of_folder(client, outbox, folder, draft, request)
+    judged = candidate or Candidate.of_folder(client, outbox, folder, draft, request.data_dir)
     erased: list[str] = []
     with suppress(ClientError):
         erased = erased_warnings(await judged.erasures(), is_key_known=bool(draft.author))
     of_stages = [
+        *await in_thread(_declared_photographs, folder),
         *few_faces_mistakes(await in_thread(lambda: judged.verdict)),
         *await _name_mistakes(client, outbox, draft),
     ]
@@ -150,7 +155,7 @@ def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> Bat
 
 
 def _signed_batches(outbox: Outbox, candidate: Candidate) -> list[tuple[OutboxBatch, Draft]]:
-    """Return the outbox's signed batches on the candidate's network, oldest first, with their last choice of uploading."""
+    """Return the signed batches with the candidate's images and network, with their last choice of uploading."""
     found, folder = [], outbox.root / "groups"
     for batch, earlier in candidate.earlier:
         with suppress(CheckFailedError, OSError):
@@ -185,9 +190,12 @@ def _unlike_groups(folder: BatchFolder) -> LikelyMistake:
     step = "To register only some of the images and attach the others, use --register PATTERN"
     if folder.file_list is None:
         step = "If some images are not AI-generated, leave them out of the batch"
+    largest, *others = sorted(folder.image_groups, key=lambda group: -len(group.paths))
     return LikelyMistake(
         warning="the folder contains dissimilar groups of images, all of which are registered as AI-generated: "
-        f"{_described(folder.image_groups)}. {step}"
+        f"{_described(folder.image_groups)}. {step}",
+        options=_attach_options(folder, others) if folder.file_list else (),
+        condition=f"only {largest.pattern} is AI-generated",
     )
 
 
@@ -203,6 +211,20 @@ def _has_new_group(folder: BatchFolder, earlier: EarlierVersion | None) -> bool:
     named = zip(folder.names, folder.records.file_hashes(), strict=True)
     known = {name for name, digest in named if name in registered or digest in hashes}
     return any(known.isdisjoint(group.paths) for group in folder.image_groups)
+
+
+def _declared_photographs(folder: BatchFolder) -> list[LikelyMistake]:
+    """Ask before a file that says that a camera took it is registered as AI-generated."""
+    if not (shown := folder.content.found.get(Finding.PHOTOGRAPH)):
+        return []
+    warning = (
+        f"these files say that a camera took them, but are registered as AI-generated: {join_names(shown)}"
+    )
+    if folder.file_list is None:
+        return [LikelyMistake(warning=f"{warning}. Leave them out of the batch")]
+    declared = set(shown)
+    names = sorted(name for name in folder.names if folder.describe(name) in declared)
+    return [LikelyMistake(warning=warning, options=_attach_options(folder, group_images(names)))]
 
 
 def few_faces_mistakes(verdict: GeneratorVerdict) -> list[LikelyMistake]:

@@ -1,13 +1,14 @@
 """Prepares a batch for submission without signing or sending it. A dry run consists of these steps alone."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import UsageError
+from facechain.client.base.errors import ClientError, UsageError
 from facechain.client.batch.apply_privacy_level import apply_publication
 from facechain.client.batch.batch_listing import attached_folders
 from facechain.client.batch.batch_reader import BatchFolder, read_batch, read_images
@@ -33,6 +34,7 @@ from facechain.client.submitting.outbox.store import Draft, Outbox
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
 from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.statement import seed_commitment
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList, FolderSummary
 from facechain.media.dataset.folder_listing import counted_images
@@ -42,6 +44,7 @@ from facechain.media.errors import MarkError
 from facechain.media.marks.generator_model import Model, name_for_programs
 
 from .batch_splitting import records_per_part, split
+from .publication import already_public, already_public_warnings
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -67,6 +70,7 @@ class BatchPlan:
     """
     public: bool
     publication: str
+    """How public the images would be. That is more than was asked for if they all are more public already."""
     stages: tuple[str, ...]
     """The labels of the provenance stages (such as training) that would be registered with the images."""
     model: str | None
@@ -90,6 +94,8 @@ class BatchPlan:
     """What looks like a mistake. Some of these need a yes before the batch is signed."""
     attached: tuple[tuple[str, int], ...] = ()
     """The files that would be published without being registered, as names or patterns with their counts."""
+    already_public: int = 0
+    """The number of images of which more is public already than the submission would publish."""
 
     def with_warnings(self, further: Sequence[str]) -> BatchPlan:
         """Return the plan with additional warnings."""
@@ -243,7 +249,7 @@ async def plan_batch(
     """Check a batch for a dry run, and summarise what submitting it would register. This works without a node."""
     folder, draft = draft_batch(outbox, folder, request)
     await check_planned_batch(client, outbox, draft, folder.records)
-    await try_gate(Candidate.of_folder(client, outbox, folder, draft, request))
+    await try_gate(Candidate.of_folder(client, outbox, folder, draft, request.data_dir))
     if client is not None:
         await check_sizes(client, draft, folder.large_files)
         if draft.author:
@@ -251,6 +257,12 @@ async def plan_batch(
     genesis = await find_genesis()
     parts = await in_thread(split, draft, folder.records, folder.phashes, genesis.params)
     delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)
+    public: dict[Publication, list[str]] = {}
+    if client is not None and draft.publication is not Publication.PUBLISHED:
+        with suppress(ClientError):
+            public = await already_public(client, folder, draft.publication)
+            delays = [*delays, *await already_public_warnings(client, folder, public)]
+    levels = [*public, *([draft.publication] if sum(map(len, public.values())) < len(folder.records) else [])]
     return BatchPlan(
         network_id=genesis.network_id,
         images=len(folder.records),
@@ -258,7 +270,8 @@ async def plan_batch(
         height=folder.height,
         sizes=draft.sizes,
         public=draft.public,
-        publication=draft.publication.value,
+        publication=min(levels, key=lambda level: level.openness).value,
+        already_public=sum(map(len, public.values())),
         stages=tuple(stage.label for stage in draft.stages),
         model=next(
             (name_for_programs(stage) for stage in folder.stages if stage.label == folder.model), folder.model

@@ -1,5 +1,6 @@
 """Finds out how much of a batch is public, and warns if that is more than its author wants to publish."""
 
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.submitting.batch_parts import stage_details
@@ -19,23 +20,27 @@ ALREADY_PUBLIC: Final = {
 }
 
 
-async def already_public_warnings(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
-    """Return warnings about images of which more is already public than the author now wants to publish.
+async def already_public(
+    client: NodeApi, folder: BatchFolder, chosen: Publication
+) -> dict[Publication, list[str]]:
+    """Return the images of which more is public than the author has `chosen`, by how public they are.
 
-    `chosen` says how much the author wants to publish. An earlier registration may have published an image's
-    file or its perceptual hash, and a new one cannot undo that.
+    An earlier registration may have published an image's file or its perceptual hash, and a new one cannot undo that.
     """
-    found = await client.find(list(folder.records.pixel_hashes()))
-    files = await client.find(list(folder.records.file_hashes()))
-    shown = {
-        FileState.PUBLISHED: Publication.PUBLISHED,
-        FileState.UNPUBLISHED: Publication.UNPUBLISHED,
-    }
+    shown = {FileState.PUBLISHED: Publication.PUBLISHED, FileState.UNPUBLISHED: Publication.UNPUBLISHED}
     names: dict[Publication, list[str]] = {}
-    for name, item in zip(folder.names, found, strict=False):
+    for name, item in zip(folder.names, await client.find(list(folder.records.pixel_hashes())), strict=False):
         earlier = None if item.file_state is None else shown.get(item.file_state)
         if earlier is not None and earlier.openness > chosen.openness:
             names.setdefault(earlier, []).append(folder.describe(name))
+    return names
+
+
+async def already_public_warnings(
+    client: NodeApi, folder: BatchFolder, names: Mapping[Publication, Sequence[str]]
+) -> list[str]:
+    """Return warnings about the result of `already_public`, and about the files that are public as attachments."""
+    files = await client.find(list(folder.records.file_hashes()))
     warnings = [ALREADY_PUBLIC[earlier].format(names=join_names(some)) for earlier, some in names.items()]
     if attached := [
         folder.describe(name) for name, item in zip(folder.names, files, strict=False) if item.attached_by

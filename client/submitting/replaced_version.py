@@ -13,7 +13,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.outbox.archive import with_archived
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
@@ -80,7 +80,7 @@ async def find_earlier(client: NodeApi | None, outbox: Outbox, batch: bytes) -> 
 
 
 def _in_outbox(outbox: Outbox, batch: bytes) -> EarlierVersion | None:
-    for saved in with_archived(outbox):
+    for saved, draft in BatchIndex(outbox).with_any([batch]):
         with suppress(CheckFailedError, OSError):
             parts = (saved.receipt() or {}).get("batches")
             if not parts or batch.hex() not in {saved.batch_id(), *parts}:
@@ -89,7 +89,6 @@ def _in_outbox(outbox: Outbox, batch: bytes) -> EarlierVersion | None:
                 saved.path.glob("part-*.statement")
             ):  # it only reused a registration, which may state more
                 continue
-            draft = saved.draft()
             model = dict(
                 item for stage in draft.stages if stage.label == draft.model for item in stage.details
             )

@@ -48,8 +48,6 @@ class SubmitRequest:
     """The data directory, of whose secrets a published folder must have no copy."""
     node_options: Sequence[str] = ()
     """The arguments that a suggested command needs to use the same node and keys."""
-    has_new_images: bool = False
-    """Whether a running producer has just generated the images, so that no earlier batch need be searched for them."""
 
     def __post_init__(self) -> None:
         """Refuse a value of the wrong type, which the outbox could not read back, or which would count as true."""

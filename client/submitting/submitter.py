@@ -27,10 +27,11 @@ from facechain.client.submitting.checks.uploadable_files import (
     needs_programs_bytes,
 )
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
-from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
-from facechain.client.submitting.gate.checks import pass_gate, try_gate
+from facechain.client.submitting.gate.candidate import Candidate
+from facechain.client.submitting.gate.checks import Clearance, pass_gate, try_gate
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.client.submitting.gate.withheld_pixels import replace_more_public_drafts
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
 from facechain.client.submitting.outbox.store import BatchBusyError, drop_command
 from facechain.client.submitting.uploads.file_upload import max_file_bytes
@@ -131,9 +132,9 @@ class Submitter:
             lambda given: self.run_blocking(read_request, given, self.on_progress),
         )
         folder, draft = await self._draft(as_read, request)
-        candidate = Candidate.of_folder(self.client, self.outbox, folder, draft, request)
-        has_passed = await try_gate(candidate)  # 2
-        if has_passed:
+        candidate = Candidate.of_folder(self.client, self.outbox, folder, draft, request.data_dir)
+        clearance = await try_gate(candidate)  # 2
+        if clearance is not None:
             await check_sizes(self.client, draft, folder.large_files)
         mistakes = await likely_mistakes(self.client, self.outbox, as_read, request, candidate)  # 3
         if self.ask is not None:
@@ -150,7 +151,7 @@ class Submitter:
             with suppress(BatchDroppedError):  # by a submission of the same images, which failed
                 # 5 to 8
                 receipt = await submitter.deliver(
-                    batch, wait=request.wait, folder=folder, upload=request.upload, has_passed=has_passed
+                    batch, wait=request.wait, folder=folder, upload=request.upload, clearance=clearance
                 )
         if request.terms:
             await check_reused_terms(self.client, batch, draft, receipt)
@@ -180,7 +181,8 @@ class Submitter:
     async def _save(self, folder: BatchFolder, draft: Draft, request: SubmitRequest) -> OutboxBatch:
         """Save a draft, or find its earlier entry. Refuse what the request would change about a signed one."""
         records = await self._encrypted_records(folder) if draft.is_encrypted else folder.records
-        keep = partial(self.outbox.keep, draft, records, folder.phashes, folder.file_list)
+        save = partial(self.outbox.keep, draft, records, folder.phashes, folder.file_list)
+        keep = partial(BatchIndex(self.outbox).keep, save)
         batch = await in_thread(keep)
         await in_thread(replace_more_public_drafts, self.outbox, draft, records)
         with suppress(CheckFailedError, OSError):  # another submission may have dropped it
@@ -222,18 +224,18 @@ class Submitter:
         wait: int,
         folder: BatchFolder | None = None,
         upload: bool | None = None,
-        has_passed: bool = False,
+        clearance: Clearance | None = None,
     ) -> SubmissionReceipt:
         """Sign and send `batch` from the on-disk queue, and wait for `wait` confirmations.
 
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
-        files; None keeps the choice of the last submission. `has_passed` says that the gate has just passed it.
+        files; None keeps the choice of the last submission. Without a `clearance`, the gate is asked here.
 
         If another task or process is sending the batch, a new submission (one with `folder`) waits for its turn.
         Any other call fails at once, so that resuming can go on to the next batch.
         """
         try:
-            return await self._deliver(batch, wait=wait, folder=folder, upload=upload, has_passed=has_passed)
+            return await self._deliver(batch, wait=wait, folder=folder, upload=upload, clearance=clearance)
         except ClientError as error:
             needs_bytes = await in_thread(needs_programs_bytes, batch)
             if needs_bytes and folder is not None:
@@ -248,7 +250,7 @@ class Submitter:
         wait: int,
         folder: BatchFolder | None,
         upload: bool | None,
-        has_passed: bool,
+        clearance: Clearance | None,
     ) -> SubmissionReceipt:
         warn = self.on_warning or _log.warning
         delivery = BatchDelivery(
@@ -267,8 +269,8 @@ class Submitter:
         turn_seconds = 0 if folder is None else self.timeout_seconds
         try:
             async with batch_lock(batch, timeout_seconds=turn_seconds, on_warning=warn):
-                check = None if has_passed else partial(self._check_saved, batch, folder, upload=upload)
-                return await self._run(delivery, batch, wait, check)
+                check = partial(self._check_saved, batch, folder, upload=upload)
+                return await self._run(delivery, batch, wait, clearance or check)
         except TitleFixedError:
             _discard(batch)  # nothing of it is signed, and it can never be sent
             raise
@@ -294,13 +296,11 @@ class Submitter:
         delivery: BatchDelivery,
         batch: OutboxBatch,
         wait: int,
-        check: Callable[[], Awaitable[None]] | None,
+        gate: Clearance | Callable[[], Awaitable[Clearance]],
     ) -> SubmissionReceipt:
         try:
             await self._check_unsent(batch)
-            if check is not None:
-                await check()
-            delivered = await delivery.run(wait=wait)
+            delivered = await delivery.run(gate if isinstance(gate, Clearance) else await gate(), wait=wait)
         except ClientError as error:
             receipt = delivery.receipt
             is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
@@ -312,41 +312,41 @@ class Submitter:
 
     async def _check_saved(
         self, batch: OutboxBatch, folder: BatchFolder | None, *, upload: bool | None
-    ) -> None:
+    ) -> Clearance:
         """Take step 2 of `send` for a batch that was saved without it."""
-        await self._pass_gate(batch, folder, upload=upload)
+        clearance = await self._pass_gate(batch, folder, upload=upload)
         if batch.is_signed or upload is False:
-            return
+            return clearance
         if folder is None:
             await check_saved_files(self.client, self.outbox, batch)
         else:
             await check_sizes(self.client, await in_thread(batch.draft), folder.large_files)
+        return clearance
 
     async def _pass_gate(
         self, batch: OutboxBatch, folder: BatchFolder | None, *, upload: bool | None
-    ) -> None:
+    ) -> Clearance:
         """Check a saved batch that is unsigned, or whose files were kept back until now."""
         saved = await in_thread(batch.draft)
-        if saved.is_from_marking_client:  # its images were checked before `mark` returned them
-            return
-        draft = saved
-        if not batch.is_signed or (upload and is_kept_back(batch)):
-            draft = replace(saved, disclose=saved.disclose | self.disclose)
-            planned = draft if upload is None else replace(draft, with_objects=upload)
-            if folder is None:
-                candidate = await in_thread(Candidate.of_saved, self.client, self.outbox, batch, planned)
-            else:
-                candidate = Candidate.of_folder(self.client, self.outbox, folder, planned, SubmitRequest())
-            try:
-                await pass_gate(candidate)
-            except DisclosureRefusedError as error:
-                error.saved_as = None if batch.is_signed else batch.path.name
-                raise
+        if (clearance := Clearance.of_saved(batch, saved, upload=upload)) is not None:
+            return clearance
+        draft = replace(saved, disclose=saved.disclose | self.disclose)
+        planned = draft if upload is None else replace(draft, with_objects=upload)
+        if folder is None:
+            candidate = await in_thread(Candidate.of_saved, self.client, self.outbox, batch, planned)
+        else:
+            candidate = Candidate.of_folder(self.client, self.outbox, folder, planned, None)
+        try:
+            clearance = await pass_gate(candidate)
+        except DisclosureRefusedError as error:
+            error.saved_as = None if batch.is_signed else batch.path.name
+            raise
         if not batch.is_signed and not any(batch.path.glob("*.statement")):
             rename = partial(with_public_names, is_model_chosen=draft.micro_batch > 0)
             draft = replace(draft, stages=await in_thread(rename, self.outbox, draft.network, draft.stages))
         if draft != saved:
             await in_thread(batch.keep_draft, draft)
+        return clearance
 
     async def _check_unsent(self, batch: OutboxBatch) -> None:
         if batch.receipt() is not None:

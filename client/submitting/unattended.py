@@ -10,6 +10,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, RefusedError, UnreachableError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.upkeep.lost_batches import is_lost, published, reopen_lost
 from facechain.client.submitting.upkeep.lost_links import lost_with_unused_numbers
@@ -47,7 +48,7 @@ class _Selection(Outbox):
 
     def batches(self) -> tuple[OutboxBatch, ...]:
         found = {batch.path: batch for batch in self._also}
-        for batch in super().batches()[-RECENT_BATCHES:]:
+        for batch in BatchIndex(self).newest(RECENT_BATCHES):
             with suppress(CheckFailedError):
                 if self._is_wanted(batch.draft()):
                     found[batch.path] = batch
@@ -105,7 +106,7 @@ class UnattendedSubmitter:
                     begun, wait=request.wait, folder=folder, upload=request.upload
                 )
             else:
-                receipt = await submitter.send(replace(request, images=folder, has_new_images=True))
+                receipt = await submitter.send(replace(request, images=folder))
         except ModelWithdrawnError as error:
             error.advice = Plan(
                 advice_of(error), f"before you start the producer with another model, move {path} elsewhere"
@@ -132,8 +133,9 @@ class UnattendedSubmitter:
         One that is not signed yet is dropped if it is another key's, has another title, or would publish what is
         now to be private.
         """
-        for batch in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).batches():
-            draft = batch.draft()
+        for batch, draft in BatchIndex(self.outbox).with_any([manifest_hash]):
+            if batch.path.parent != self.outbox.root / "groups":  # it is archived
+                continue
             reveals = self.request.is_private and draft.public
             if batch.statement("part-0000") is not None:
                 if reveals:

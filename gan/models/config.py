@@ -32,7 +32,8 @@ MAX_FAKE_STEPS = 64
 MAX_START_PARTS = 15
 MIN_MATCHING_SIDE = 32
 MAX_MATCHING_SIDE = 512
-PRIVACY_RANGES = (("epsilon", 0.0, 100.0), ("delta", 0.0, 1e-3), ("clip", 0.0, 1_000.0))
+EPSILON_MAX = 100.0
+PRIVACY_RANGES = (("epsilon", 0.0, EPSILON_MAX), ("delta", 0.0, 1e-3), ("clip", 0.0, 1_000.0))
 """Fields of `PrivacyConfig`, each with its exclusive minimum and inclusive maximum."""
 
 

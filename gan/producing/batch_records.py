@@ -14,12 +14,13 @@ from facechain.media.dataset.layout import CLUSTERING_FOLDER, EXPRESSIONS_FILE, 
 
 from .chunk import Chunk
 from .clusters.clustering import Clustering
-from .clusters.files import label_sheets, write_clustering
+from .clusters.files import label_sheets, shown_images, write_clustering
 from .data_set import write_data_set, write_title
 from .folder import BatchFacts, read_records, write_records
 from .imagestore import without_secrets
 from .producer import Producer
 from .provenance import describe_batch
+from .remembering import remember_batch
 from .selection import Selection
 
 NO_FILTER: Final = "none"
@@ -80,6 +81,7 @@ def write_batch_records(
     write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
     if source.real_faces:
         label_sheets(folder / CLUSTERING_FOLDER)
+    remember_batch(producer, images, folder / CLUSTERING_FOLDER, shown_images(clustering))
     clusters = clustering.labels.tolist()
     facts, published_labels = write_data_set(
         folder,

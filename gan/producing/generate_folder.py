@@ -17,7 +17,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.models.generators.generation import Renderer, image_name
 from facechain.gan.models.generators.image_terms import ImageTerms
-from facechain.gan.models.generators.lineage import verdict_on
+from facechain.gan.models.generators.lineage import remember_generator, verdict_on
 from facechain.gan.models.generators.measurements import stages_to_register
 from facechain.gan.models.generators.output_folder import (
     kept_image,
@@ -29,8 +29,11 @@ from facechain.gan.models.generators.output_folder import (
 from facechain.media.dataset.layout import MANIFEST_FILE, STAGE_FILE
 from facechain.media.dataset.people import portrait_columns
 from facechain.media.dataset.table import FILE_NAME, write_metadata
+from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from facechain.media.pixels.png_encoding import PngEncoding
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders, sync_files
 
@@ -79,9 +82,11 @@ def generate_folder(
         workers=settings.workers,
         portraits=options.portraits,
     )
-    record = partial(
-        write_record, out, verdict=verdict_on(loaded), is_seed_guessable=not options.is_seed_random
-    )
+    remember_generator(loaded, settings.index)
+    verdict = verdict_on(loaded)
+    label = OriginLabel.UNFILTERED if verdict and verdict.may_be_copies else None
+    remember = Stage(partial(_remember, settings.index, verdict or GeneratorVerdict()), Place.ANY_PROCESS)
+    record = partial(write_record, out, verdict=verdict, is_seed_guessable=not options.is_seed_random)
     make_folders(out)
     started, indices, portraits = (
         time.monotonic(),
@@ -97,15 +102,17 @@ def generate_folder(
         record(model_stages)
 
     done = count(1)
-    run = partial(_run, renderer, copies, lambda: on_progress("generate", next(done), len(indices)))
-    kept = Chunk.joined(run(present, Stage(partial(_read_kept, out.absolute()), Place.ANY_PROCESS)))
+    run = partial(_run, renderer, copies, remember, lambda: on_progress("generate", next(done), len(indices)))
+    kept = Chunk.joined(
+        run(present, get_files=Stage(partial(_read_kept, out.absolute(), label), Place.ANY_PROCESS))
+    )
     if (
         not kept.indices or out / STAGE_FILE not in leftovers
     ):  # otherwise they stay until the new images are complete
         reset_records()
-    encode = stages.encode(PngEncoding.for_new_files(are_portraits=portraits is not None))
+    encode = stages.encode(PngEncoding.for_new_files(are_portraits=portraits is not None), label)
     images = Chunk.joined(
-        [kept, *run(sorted(set(indices) - set(kept.indices)), encode, write=stages.write(out))]
+        [kept, *run(sorted(set(indices) - set(kept.indices)), get_files=encode, write=stages.write(out))]
     ).sorted()
     sync_files(f"{out}/{image_name(index)}" for index in indices)
     reset_records()
@@ -127,10 +134,11 @@ def generate_folder(
 def _run(
     renderer: Renderer,
     copies: CopyOptions,
+    remember: Stage,
     on_image: Callable[[], object],
     indices: Sequence[int],
-    get_files: Stage,
     *,
+    get_files: Stage,
     write: Stage | None = None,
 ) -> Iterator[Chunk]:
     """Generate the images with these indices, and yield their hashes."""
@@ -142,7 +150,9 @@ def _run(
             Chunk(indices=[index for index, _ in group], pixels=np.stack([image for _, image in group]))
             for group in groups
         )
-        for chunk in workers.run(chunks, [copy, get_files, stages.hash_images(perceptual=False), write]):
+        for chunk in workers.run(
+            chunks, [copy, get_files, stages.hash_images(perceptual=False), remember, write]
+        ):
             for _ in chunk.indices:
                 on_image()
             yield chunk
@@ -152,10 +162,15 @@ def _copy(copies: CopyOptions, chunk: Chunk) -> Chunk:
     return replace(chunk, pixels=np.stack([make_copy(image, options=copies) for image in chunk.pixels]))
 
 
-def _read_kept(folder: Path, chunk: Chunk) -> Chunk:
+def _remember(index: ImageIndex, verdict: GeneratorVerdict, chunk: Chunk) -> Chunk:
+    index.add(rows_of(Fact.GENERATED, chunk.pixel_hashes), unfiltered_rows(chunk.pixel_hashes, verdict))
+    return chunk
+
+
+def _read_kept(folder: Path, label: OriginLabel | None, chunk: Chunk) -> Chunk:
     """Return those of the images that have a complete file in `folder`."""
     files = [
-        kept_image(folder / image_name(index), image)
+        kept_image(folder / image_name(index), image, label)
         for index, image in zip(chunk.indices, chunk.pixels, strict=True)
     ]
     rows = [row for row, file in enumerate(files) if file is not None]

@@ -3,7 +3,6 @@
 Importing this module loads neither NumPy nor PyTorch, because the commands read its defaults.
 """
 
-import os
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.payloads import MAX_BATCH_RECORDS
 from facechain.gan.base.errors import ConfigError
 from facechain.media.portraits.options import PortraitOptions
-from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir, default_data_dir
+from facechain.system.data_dir import DataDir, usual_data_dir
 
 from .messages import Messages
 
@@ -21,6 +20,7 @@ if TYPE_CHECKING:
     from facechain.gan.base.provenance_records import StageRecord
     from facechain.media.dataset.seed_store import SeedUse
     from facechain.media.marks.generator_model import Model
+    from facechain.media.privacy.image_index import ImageIndex
     from facechain.media.watermark.interface import Watermarks
 
     from .clusters.clustering import ClusteringOptions
@@ -97,9 +97,11 @@ class BatchOptions:
                 checked_title(self.title)
             except ValueError as error:
                 raise ConfigError(str(error)) from error
-        if self.recognizer is not None and self.filter_kind != "pixels":
+        has_reference = self.reference is not None and self.filter_kind == "none"
+        if has_reference or (self.recognizer is not None and self.filter_kind != "pixels"):
             raise ConfigError(
-                "--recognizer cannot be combined with --filter face", advice="use only one of them"
+                f"{'--reference' if has_reference else '--recognizer'} cannot be combined with --filter {self.filter_kind}",
+                advice="use only one of them",
             )
         if self.publish_labels and not self.public:
             raise ConfigError(
@@ -168,15 +170,11 @@ class BatchOptions:
         return -(-index // self.per_person) * self.per_person
 
 
-def _usual_data_dir() -> DataDir:
-    return DataDir(root=Path(os.environ.get(DATA_DIR_VARIABLE) or default_data_dir()).expanduser().absolute())
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProducerSettings:
     """How and where batches are made. No setting changes their images."""
 
-    data_dir: DataDir = field(default_factory=_usual_data_dir)
+    data_dir: DataDir = field(default_factory=lambda: DataDir(root=usual_data_dir()))
     device: str = "auto"
     workers: int | None = None
     """The most micro-batches to generate at once."""
@@ -193,3 +191,9 @@ class ProducerSettings:
     rename: Callable[..., tuple[StageRecord, ...]] | None = None
     """Takes the names of local files out of the model's records. By default, each gets a neutral name."""
     messages: Messages = field(default_factory=Messages)
+
+    @property
+    def index(self) -> ImageIndex:
+        from facechain.media.privacy.image_index import ImageIndex
+
+        return ImageIndex(self.data_dir.root)

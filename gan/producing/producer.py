@@ -15,26 +15,29 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.generators.generation import portrait_options_for
+from facechain.gan.models.generators.lineage import remember_generator
 from facechain.gan.models.recognition.real_people import Progress
+from facechain.gan.real_faces.aligned_crops import are_crops
 from facechain.media.built_in_generators import built_in_generator, is_provable
+from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.local_names import neutral_names
 from facechain.media.dataset.published_model import RISKS
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.disclosure import Disclosure
-from facechain.media.errors import CropsRefusedError, MarkError
-from facechain.media.files.file_origin import real_faces_reason
+from facechain.media.errors import MarkError
 from facechain.media.files.generator_verdict import GeneratorVerdict
 
 from .data_set import check_publishable
 from .description import BatchDescription
 from .existing_images.image_folder import open_image_folder
 from .filtering.build_release_filter import CalibratedFilter, ReferenceFaces
-from .filtering.filter_framing import check_framing
+from .filtering.filter_framing import ADVICE, check_framing
 from .generator_choice import open_chosen_generator, with_micro_batch
 from .imagestore import ImageStore
 from .messages import Messages
 from .options import DEFAULT_COUNT, BatchOptions, Mark, ProducerSettings
+from .refusals import check_default_data, check_source
 from .source import BatchSource
 from .store_space import space_warning
 from .unfinished_run import stopped_description, stopped_generator
@@ -84,6 +87,8 @@ class Producer:
     def framing_warning(self) -> str | None:
         """The warning that the opened release filter may miss copies, because the faces are framed differently."""
         warning = None if self.release_filter is None else self.release_filter.framing_warning
+        if warning and self.reference and are_crops(self.reference.path):
+            warning = warning.replace(f". {ADVICE}", "")
         return warning and f"release filter: {warning}"
 
     @property
@@ -172,22 +177,23 @@ def open_producer(
     `begun_with` is the SHA-256 of their generator.
 
     Raises:
-        CropsRefusedError: the images came from `facechain crop`, and that was not disclosed.
+        CropsRefusedError: the images are real faces, and that was not disclosed.
+        UnfilteredRefusedError: the default filter's data is gone, or the generator must not be published.
     """
     options.check()
     if settings.is_on_ray and options.images is not None:
         raise ConfigError(
             "--engine ray requires a generator, so it cannot be used with --images", advice="omit --engine"
         )
-    source = _open_source(options, settings.messages, begun_with or stopped_generator(out))
-    if source.real_faces and Disclosure.CROPS not in options.disclose:
-        raise CropsRefusedError(
-            real_faces_reason(source.real_faces),
-            advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
-        )
+    source = _open_source(options, settings, begun_with or stopped_generator(out))
+    check_source(options, source)
     rename = settings.rename or _with_neutral_names
     source = replace(source, stages=rename(source.stages, is_model_chosen=source.model is not None))
     stopped = stopped_description(out)
+    is_new = stopped is None and not (out / BATCH_FILE).exists() and not is_damaged(out)
+    if is_new and options.reference is None and options.filter_kind != "none":
+        check_default_data(options, source)
+    reference = _reference(options, source)
     producer = Producer(
         options=_with_defaults(options, source, stopped, settings.messages),
         settings=settings,
@@ -196,7 +202,7 @@ def open_producer(
             settings.store_url or str(settings.data_dir.root / STORE_FOLDER),
             is_private=not options.public or bool(source.real_faces),
         ),
-        reference=_reference(options, source),
+        reference=reference and replace(reference, index=settings.index),
     ).continuing(stopped)
     with (
         nullcontext() if options.open_marker is None else options.open_marker(source.generator_digest) as mark
@@ -204,16 +210,22 @@ def open_producer(
         yield replace(producer, mark=mark, classifier=_classifier(settings) if options.expression else None)
 
 
-def _open_source(options: BatchOptions, messages: Messages, begun_with: str | None) -> BatchSource:
+def _open_source(options: BatchOptions, settings: ProducerSettings, begun_with: str | None) -> BatchSource:
+    messages = settings.messages
     if options.images is None:
+        loaded, stages = open_chosen_generator(options, messages, begun_with)
+        remember_generator(loaded, settings.index)
         return BatchSource.of_generator(
-            *open_chosen_generator(options, messages, begun_with),
+            loaded,
+            stages,
             model=options.model,
             terms=options.terms,
             is_published=options.publish_model,
             discloses_measurements=Disclosure.MEASUREMENTS in options.disclose,
         )
-    folder = open_image_folder(options.images, folders_are_people=options.folders_are_people)
+    folder = open_image_folder(
+        options.images, folders_are_people=options.folders_are_people, index=settings.index
+    )
     messages.census(options.images.name, replace(folder.statistics, pictures=len(folder.names)))
     return BatchSource.of_folder(folder, model=options.model, terms=options.terms)
 
@@ -250,6 +262,8 @@ def _with_defaults(
 
 
 def _reference(options: BatchOptions, source: BatchSource) -> ReferenceFaces | None:
+    if options.filter_kind == "none":
+        return None
     kinds: dict[str, Any] = {
         "kind": options.filter_kind,
         "false_match_rate": options.false_match_rate,

@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
+from typing import Literal
 
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.base.errors import ConfigError
@@ -35,7 +36,7 @@ def produce(
     images: str | os.PathLike[str] | None = None,
     model: Model | str | None = None,
     terms: str | None = None,
-    reference: str | os.PathLike[str] | None = None,
+    reference: str | os.PathLike[str] | Literal[False] | None = None,
     clusters: int | None = None,
     cluster_by: str | None = None,
     expression: bool = False,
@@ -67,7 +68,7 @@ def produce(
         model: your own model, or its name.
         terms: the terms of use of your own model's images.
         reference: real faces for the release filter. Default: the data that your own generator learned without
-            differential privacy.
+            differential privacy. False is `--filter none`.
         clusters: the number of clusters, or 0 to choose it from the data. Default: one for every 8 images, up to 125.
         cluster_by: `pixels` or `face`. Default: `face` for portraits, and otherwise `pixels`.
         expression: also predict each face's expression.
@@ -83,7 +84,8 @@ def produce(
 
     Raises:
         ConfigError: an argument is unknown or out of range, or the batch would reveal a private seed.
-        CropsRefusedError: `images` came from `facechain crop`, and that was not disclosed. Nothing was written.
+        CropsRefusedError: `images` has real faces, and that was not disclosed. Nothing was written.
+        UnfilteredRefusedError: the generator's training data is gone, or `publish_model` would reveal too much.
     """
     flags = (expression, private, publish_labels, publish_model)
     if not all(isinstance(flag, bool) for flag in flags):
@@ -110,7 +112,8 @@ def produce(
         count=int(count or 0),
         first=int(first),
         portraits=PortraitOptions.parse(restrictions, per_person=per_person, variety=variety),
-        reference=None if reference is None else _path(reference),
+        reference=_path(reference) if reference else None,
+        filter_kind="none" if reference is False else "pixels",
         clustering=ClusteringOptions(
             clusters=None if clusters is None else int(clusters),
             by=None if cluster_by is None else ClusterBy(cluster_by),

@@ -127,7 +127,7 @@ class BatchSource:
 
     @property
     def real_faces(self) -> tuple[str, ...]:
-        """The folders with real faces from `facechain crop` that images come from."""
+        """The images that are real faces, or the folders that they come from."""
         return self.loaded.real_faces if isinstance(self.loaded, ImageFolder) else ()
 
     @property
@@ -174,7 +174,7 @@ class BatchSource:
             is_fine_tuned=self.generator is not None and any(start_of(self.generator).values()),
             start_digests=frozenset() if self.generator is None else start_digests(self.generator),
             rules=LATEST_RULES if self.generator is None else rules_of_generator(self.generator),
-            trained_sets=self._trained_sets(),
+            trained_sets=self.trained_sets(),
         )
 
     def default_reference(self, **options: Any) -> ReferenceFaces | None:
@@ -184,8 +184,8 @@ class BatchSource:
         """
         own_run, found = self._training_run(), {}
         private_run = own_run if self.generator is not None and is_private(self.generator) else None
-        for each in self._trained_sets():
-            if each.path is not None and each.path not in found and _has_images(Path(each.path)):
+        for each in self.trained_sets():
+            if each.path is not None and each.path not in found and has_images(Path(each.path)):
                 reference = self.reference_faces(Path(each.path), **options)
                 if each.run != str(own_run):
                     reference = replace(
@@ -216,7 +216,8 @@ class BatchSource:
             earlier, unfiltered_data=tuple(each for each in earlier.unfiltered_data if each not in held)
         )
 
-    def _trained_sets(self) -> tuple[TrainedSet, ...]:
+    def trained_sets(self) -> tuple[TrainedSet, ...]:
+        """Return the data sets with which this source's images have to be compared."""
         if not isinstance(self.loaded, ImageFolder):
             return trained_sets(self.loaded)
         return tuple(TrainedSet(digest=each) for each in self.loaded.verdict.unfiltered_data)
@@ -251,7 +252,7 @@ def may_hold_own_data(release_filter: CalibratedFilter | None) -> bool:
     return release_filter.coverage.reference is not FilterReference.OTHER
 
 
-def _has_images(path: Path) -> bool:
+def has_images(path: Path) -> bool:
     with suppress(OSError, ExplainedError):
         files = list_files(path, IngestStatistics(), LATEST_RULES)
         return any(PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES for file in files)

@@ -5,18 +5,23 @@ built-in generator expect.
 """
 
 import math
+from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from PIL import Image
 
+from facechain.gan.base.errors import DatasetError
 from facechain.media.faces.crop_geometry_and_attributes import SIDE
 from facechain.media.faces.detection.crop_alignment_check import fits_framing
 from facechain.media.faces.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
 
-from .datasets import FaceSet, Pixels, open_dataset
+from .datasets import IMAGE_SUFFIXES, FaceSet, Pixels, open_dataset, remember_real
 from .decode_image import fit
 from .identities import PeopleRule
+from .ingest_statistics import IngestStatistics
+from .list_files import list_files
 from .person_folders import check_folders_are_people
 from .reading_rules import LATEST_RULES, ReadingRules
 
@@ -34,7 +39,7 @@ def open_aligned_crops(path: Path, rules: ReadingRules = LATEST_RULES) -> FaceSe
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
     """
-    return open_dataset(path, resolution=SIDE, cut=_cut, rules=rules)
+    return remember_real(open_dataset(path, resolution=SIDE, cut=_cut, rules=rules, as_real=True))
 
 
 def open_people(path: Path, *, folders_are_people: bool = False) -> FaceSet:
@@ -63,6 +68,20 @@ def is_aligned(faces: FaceSet) -> bool | None:
         return None
     sample = faces.images[:: math.ceil(len(faces) / SAMPLE_IMAGES)]
     return 2 * sum(fits_framing(fit(Image.fromarray(image), SIDE)) for image in sample) >= len(sample)
+
+
+def are_crops(path: Path | None) -> bool:
+    """Return whether a data set was written by `facechain crop`, judging by the labels of its first images."""
+    from facechain.media.marks.origin_label import OriginLabel, read_origin_label
+
+    if path is None:
+        return False
+    with suppress(OSError, DatasetError):
+        files = list_files(path, IngestStatistics(), LATEST_RULES)
+        images = (file for file in files if Path(file.path).suffix.lower() in IMAGE_SUFFIXES)
+        labels = {read_origin_label(file.read()) for file in islice(images, SAMPLE_IMAGES)}
+        return labels == {OriginLabel.REAL_FACES}
+    return False
 
 
 def _cut(image: Image.Image, resolution: int | None) -> Pixels:

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from facechain.gan.base.errors import DatasetError
 from facechain.media.formats.identification import SUFFIXES
+from facechain.media.privacy.image_index import ImageIndex
 
 from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
 from .decode_image import Cut
@@ -24,6 +25,7 @@ from .identities import IdentityResolver, PeopleRule, PeopleSource, folder_of, n
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
 from .reading_rules import LATEST_RULES, ReadingRules
+from .remembered_faces import RealFaces, remember_faces
 from .twin_images import group_leaders, twin_pairs
 
 IMAGE_SUFFIXES = SUFFIXES
@@ -52,6 +54,7 @@ class FaceSet:
         rules: the rules by which the files were chosen and the people were named.
         twins: the names of images that are re-saved or mirrored copies of each other. A subset keeps them all.
         held_out_with: maps a person, or an unnamed image, to the one whose side of the split it shares for a twin's sake.
+        real_keys: the index's keys of the real faces in the whole data set, if it was read `as_real`.
     """
 
     images: Pixels
@@ -69,6 +72,7 @@ class FaceSet:
     rules: ReadingRules = field(default=LATEST_RULES, compare=False)
     twins: tuple[tuple[str, str], ...] = field(default=(), compare=False, repr=False)
     held_out_with: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    real_keys: bytes = field(default=b"", compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -188,12 +192,14 @@ def open_dataset(
     cut: Cut | None = None,
     rules: ReadingRules = LATEST_RULES,
     skip: Callable[[str], bool] = lambda _: False,
+    as_real: bool = False,
 ) -> FaceSet:
     """Decode a folder, zip archive or CelebA root into memory, resized to `resolution`.
 
     Duplicates are left out. Without a resolution the images keep their size, which must be the same for all.
     `cut` chooses the square that is used of each image; by default the central one. To read the data of an existing
-    training run, pass that run's `rules`. Files whose path `skip` accepts are left out.
+    training run, pass that run's `rules`. Files whose path `skip` accepts are left out. With `as_real`, the result can be
+    passed to `remember_real`.
 
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
@@ -202,7 +208,10 @@ def open_dataset(
         raise DatasetError(f"data set not found: {path}", advice="specify a folder or a zip archive")
     census = IngestStatistics()
     people = IdentityResolver(census, rules)
-    intake = ImageLoader(resolution=resolution, census=census, rules=rules, cut=cut, progress=progress)
+    real = RealFaces(path) if as_real else None
+    intake = ImageLoader(
+        resolution=resolution, census=census, rules=rules, cut=cut, progress=progress, real=real
+    )
     for file in list_files(path, census, rules):
         if skip(file.path) or not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
@@ -219,10 +228,17 @@ def open_dataset(
         path=path,
         file_hashes=intake.hashes_by_name,
         rules=rules,
+        real_keys=b"" if real is None else real.keys(),
     )
     pairs = twin_pairs([intake.sketches[name] for name in faces.names]) if intake.sketches else ()
     twins = group_leaders((faces.names[first], faces.names[second]) for first, second in pairs)
     return faces.with_twins(tuple(twins.items()))
+
+
+def remember_real(faces: FaceSet, index: ImageIndex | None = None) -> FaceSet:
+    """Add a data set that was read `as_real` to an index, by default the usual one, and return it."""
+    remember_faces(index or ImageIndex.usual(), faces.real_keys, faces.digest, faces.path)
+    return faces
 
 
 def _source_images(intake: ImageLoader, people: IdentityResolver) -> tuple[SourceImage, ...]:

@@ -19,6 +19,7 @@ from .decode_image import Cut, Pixels, conversion_of, decode_image, fit
 from .ingest_statistics import COPY, IngestStatistics
 from .list_files import File
 from .reading_rules import LATEST_RULES, ReadingRules
+from .remembered_faces import RealFaces
 from .source_duplicates import DuplicateIndex
 from .twin_images import sketch
 
@@ -48,6 +49,7 @@ class ImageLoader:
         cut: chooses the square that is used of each image; by default the central one.
         finish: a conversion that is applied to each decoded image.
         progress: called with the number of images so far.
+        real: is shown each distinct file, if the images are to be remembered as real faces.
     """
 
     def __init__(
@@ -60,6 +62,7 @@ class ImageLoader:
         cut: Cut | None = None,
         finish: Callable[[Pixels], Pixels] = lambda pixels: pixels,
         progress: Progress | None = None,
+        real: RealFaces | None = None,
     ) -> None:
         self._resolution = resolution
         self._census = census
@@ -70,7 +73,7 @@ class ImageLoader:
         self.sketches: dict[str, Pixels] = {}
         """The `sketch` of each image by its name, if the rules join copies."""
         self._finish = finish
-        self._progress = progress
+        self._progress, self._real = progress, real
         self._frames: list[Pixels] = []
         self._problems: list[tuple[str, str]] = []
         """Path and message of each unusable image. Keeping the exception would keep the file's bytes in memory."""
@@ -122,6 +125,8 @@ class ImageLoader:
         """
         ending = PurePosixPath(file.path).suffix.lower()
         if ending not in SUFFIXES:
+            if self._real is not None:
+                self._real.take_record(file)
             return False
         try:
             self._take_image(file, ending, side)
@@ -144,7 +149,13 @@ class ImageLoader:
             self._skip_duplicate(file, content)
             return
 
+        transparent = self._census.transparent
+
         def cut(image: Image.Image, resolution: int | None) -> Pixels:
+            if self._real is not None:
+                self._real.take_image(
+                    data, content, image, is_transparent=self._census.transparent > transparent
+                )
             if self._takes_sketches:
                 self.sketches[file.name] = sketch(image)
             return self._cut(image, resolution)

@@ -11,21 +11,32 @@ Source: ``docs/formats.md``, section "Training images".
 
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from facechain.consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
 from facechain.consensus.base.hashing import sha256
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
+from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders
 
-from .data_record import OPERATOR_FOLDER, TrainedSet, plain_digest
-from .datasets import FaceSet
+from .data_record import OPERATOR_FOLDER, TrainedSet, plain_digest, read_data_record
+from .datasets import IMAGE_SUFFIXES, FaceSet
+from .ingest_statistics import IngestStatistics
+from .list_files import list_files
 from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of a run's layout
+from .reading_rules import LATEST_RULES
+from .remembered_faces import RealFaces, remember_faces, split_keys
 
 LIST_FILE: Final = Path(OPERATOR_FOLDER, "training-images.bin")
 _FORMAT: Final = b"facechain-training-images-1\n"
+REAL_FACES_FILE: Final = Path(OPERATOR_FOLDER, "real-faces.bin")
+_REAL_FACES_FORMAT: Final = b"facechain-real-faces-1\n"
+WEAK_FILE: Final = Path(OPERATOR_FOLDER, "weak-for-people")
 _HASH_BYTES: Final = 16
+_FILES_TRIED: Final = 16
 _ADVICE: Final = "Resized and re-encoded copies are not recognised. For --reference, use the same files that you used for `train`"
 
 
@@ -40,6 +51,9 @@ class Coverage:
     )
     lacks_start: bool = False
     """Whether the model is fine-tuned, and the reference may lack data that its starting weights had learned."""
+    missing: int = 0
+    """How many of the `listed` training images the reference lacks. These counts are only shown to the operator."""
+    listed: int = 0
 
     @property
     def warnings(self) -> list[str]:
@@ -61,6 +75,43 @@ def write_training_list(run: Path, training: FaceSet) -> None:
         rows += training.file_hashes.get(name, pixels)[:_HASH_BYTES] + pixels
     make_folders((run / LIST_FILE).parent, mode=0o700)
     write_file(run / LIST_FILE, _FORMAT + sha256(bytes(rows)) + rows, mode=0o600)
+
+
+def write_real_faces(run: Path, keys: bytes) -> None:
+    """Save the index's keys of all the real faces that a run has read, including the held-out ones."""
+    write_file(run / REAL_FACES_FILE, _REAL_FACES_FORMAT + sha256(keys) + keys, mode=0o600)
+
+
+def note_weak_for_people(run: Path) -> None:
+    """Remember that a private run's ε for a person is above the limit. The figure has no noise, so it is not kept."""
+    write_file(run / WEAK_FILE, b"facechain-weak-for-people-1\n", mode=0o600)
+
+
+def remember_run(run: Path, index: ImageIndex) -> None:
+    """Add a run's real faces to an index that lacks them.
+
+    An older run lists only the files that it trained on, whether or not they were generated. Its data tells more, if
+    that is still there.
+    """
+    record = read_data_record(run)
+    digest, path = (record.digest, Path(record.path)) if record and record.path else (None, None)
+    if (keys := _checked(run / REAL_FACES_FILE, _REAL_FACES_FORMAT)) is not None:
+        remember_faces(index, keys, digest, path)
+    elif rows := _checked(run / LIST_FILE, _FORMAT):
+        remember_faces(index, b"", digest, path)
+        index.add_once(sha256(rows), lambda: rows_of(Fact.REAL, _older_keys(run, path)))
+
+
+def _older_keys(run: Path, data: Path | None) -> set[bytes]:
+    keys = {row[:_HASH_BYTES] for row in _read_list(run)}
+    if data is not None:
+        with suppress(OSError, ExplainedError):
+            real, read = RealFaces(data), set[bytes]()
+            for file in list_files(data, IngestStatistics(), LATEST_RULES):
+                read.add(real.take_file(file)[:_HASH_BYTES])
+            if not keys.isdisjoint(read):  # or else other images have taken that place
+                return (keys - read).union(split_keys(real.keys()))
+    return keys
 
 
 def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_start: bool) -> Coverage:
@@ -90,9 +141,16 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_s
             f"the reference set includes only {found:,} of the {len(rows):,} training images, so copies "
             "of the others may pass"
         )
-        return Coverage(reference=FilterReference.PART, text=f"{text}. {_ADVICE}")
+        return Coverage(
+            reference=FilterReference.PART,
+            text=f"{text}. {_ADVICE}",
+            missing=len(rows) - found,
+            listed=len(rows),
+        )
     text = f"the reference set includes none of the {len(rows):,} training images, so copies of them may pass"
-    return Coverage(reference=FilterReference.OTHER, text=f"{text}. {_ADVICE}")
+    return Coverage(
+        reference=FilterReference.OTHER, text=f"{text}. {_ADVICE}", missing=len(rows), listed=len(rows)
+    )
 
 
 def holds_all_of(faces: FaceSet, trained: TrainedSet) -> bool:
@@ -107,6 +165,16 @@ def count_trained_on(faces: FaceSet, run: Path) -> int | None:
     """Return how many of a run's training images are among `faces`, or None if its list is missing or damaged."""
     rows = _read_list(run)
     return _count_present(rows, faces) if rows else None
+
+
+def has_training_image(path: Path, run: Path) -> bool:
+    """Return whether one of the first files in a folder or archive is among a run's training images."""
+    listed = _checked(run / LIST_FILE, _FORMAT) or b""
+    with suppress(OSError, ExplainedError):
+        files = islice(list_files(path, IngestStatistics(), LATEST_RULES), _FILES_TRIED)
+        images = (file for file in files if Path(file.path).suffix.lower() in IMAGE_SUFFIXES)
+        return any(sha256(file.read())[:_HASH_BYTES] in listed for file in images)
+    return False
 
 
 def _count_present(rows: list[bytes], faces: FaceSet) -> int:
@@ -125,9 +193,14 @@ def _read_list(run: Path) -> list[bytes]:
 
     The result is empty if the list is missing or damaged.
     """
+    rows, size = _checked(run / LIST_FILE, _FORMAT) or b"", 2 * _HASH_BYTES
+    return [rows[at : at + size] for at in range(0, len(rows), size)]
+
+
+def _checked(file: Path, start: bytes) -> bytes | None:
+    """Return what follows a file's first line and checksum, or None if it is missing or damaged."""
     with suppress(OSError):
-        data, size = (run / LIST_FILE).read_bytes(), 2 * _HASH_BYTES
-        rows = data[len(_FORMAT) + size :]
-        if data.startswith(_FORMAT + sha256(rows)):
-            return [rows[at : at + size] for at in range(0, len(rows), size)]
-    return []
+        content = (data := file.read_bytes())[len(start) + 32 :]
+        if data.startswith(start + sha256(content)):
+            return content
+    return None

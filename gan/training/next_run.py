@@ -102,6 +102,11 @@ def after_end(run: Path, config: TrainingConfig) -> NextRun | None:
     return NextRun(config=replace(config, total_images=length, discriminator_lead_images=0), start=run)
 
 
+def repeated(config: TrainingConfig) -> NextRun:
+    """Plan the same run on data that has changed."""
+    return NextRun(config=_with_noise_unset(config))
+
+
 def is_too_young(config: TrainingConfig, images_seen: int) -> bool:
     """Return whether a generator has seen so few images that faces which are all alike are no sign of a collapse."""
     return not config.start_sha256 and images_seen <= GRACE_IMAGES

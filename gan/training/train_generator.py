@@ -11,6 +11,8 @@ RUN/tensorboard/     the same rows and grids as TensorBoard events
 RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
 RUN/ancestor.json    the built-in generator behind the starting weights, if those are another run's
 RUN/operator-only/training-images.bin   the hashes of the training images, for the release filter and later private runs
+RUN/operator-only/real-faces.bin        the index's keys of all the real faces that the run has read
+RUN/operator-only/weak-for-people       exists if a private run's ε for a person is above the limit
 RUN/operator-only/training-data.json    where the training data is, and its digest
 RUN/run.lock, RUN/run.hosts.lock   held by the process that trains into the folder
 RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
@@ -60,12 +62,18 @@ from facechain.gan.models.checkpoints import (
     save_state,
     state_to_resume,
 )
-from facechain.gan.models.config import Family, Init, PrivacyUnit, TrainingConfig, to_json
+from facechain.gan.models.config import EPSILON_MAX, Family, Init, PrivacyUnit, TrainingConfig, to_json
 from facechain.gan.models.efficientnet import weights_file
 from facechain.gan.models.generators.checkpoint_records import CONFIG_FILE, model_name
 from facechain.gan.models.generators.contact_sheets import sample_grid
 from facechain.gan.models.generators.generation import quantize
-from facechain.gan.models.generators.lineage import FEW_FACES_KEY, VARIETY_FILE, trained_sets
+from facechain.gan.models.generators.lineage import (
+    FEW_FACES_KEY,
+    VARIETY_FILE,
+    generator_rows,
+    is_weak_for_people,
+    trained_sets,
+)
 from facechain.gan.models.generators.load_generator import file_digest
 from facechain.gan.models.latents import latent_batch
 from facechain.gan.models.networks import parameter_count
@@ -78,7 +86,12 @@ from facechain.gan.real_faces.identities import PeopleRule, PeopleSource
 from facechain.gan.real_faces.person_folders import check_folders_are_people
 from facechain.gan.real_faces.reading_rules import READING_RULES
 from facechain.gan.real_faces.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
-from facechain.gan.real_faces.training_files import write_training_list
+from facechain.gan.real_faces.training_files import (
+    WEAK_FILE,
+    note_weak_for_people,
+    write_real_faces,
+    write_training_list,
+)
 from facechain.gan.training.dp.adjust_config import with_init
 from facechain.gan.training.dp.person_guarantee import (
     PersonGuarantee,
@@ -90,6 +103,9 @@ from facechain.gan.training.dp.person_guarantee import (
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, VERDICT_FIELD, GeneratorVerdict
+from facechain.media.marks.origin_label import OriginLabel
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import ImageIndex, unfiltered_rows
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.file_names import SAMPLES
@@ -177,7 +193,7 @@ class TrainingRun:
         data_name: str | None = None,
     ) -> None:
         chosen = None if data_name is None else DataName.chosen(data_name)
-        newest = state_to_resume(folder, resume=resume)
+        newest, real_keys = state_to_resume(folder, resume=resume), faces.real_keys
         if newest is not None:
             faces = as_run_read(faces, folder)
         self.start_warnings: tuple[str, ...] = ()
@@ -222,6 +238,9 @@ class TrainingRun:
         self._has_state = newest is not None
         if group.leads:
             write_training_list(folder, self.training)
+            write_real_faces(folder, real_keys)
+            if start is not None and any(map(is_weak_for_people, start.sources)):
+                note_weak_for_people(folder)
             self._save_data_record(start, is_new=newest is None)
             keep_ancestor(folder, start if newest is None else None)
         self._rates: list[tuple[int, float]] = []
@@ -458,6 +477,7 @@ class TrainingRun:
         sync_files([self.folder / STATS_FILE])
         if not self._has_state:
             self._save_state()  # so that no kill leaves a generator without a state
+        self._note_weak_privacy()
         save_generator(folder / GENERATOR_FILE, average, self.config, images_seen=seen, ancestor=ancestor)
         if not (folder / STATE_FILE).exists():
             self._save_state()
@@ -466,7 +486,7 @@ class TrainingRun:
         samples = self._samples()
         grid = sample_grid(samples, columns=SAMPLE_COLUMNS)
         make_folders(self.folder / SAMPLES)  # the user may have deleted it
-        self._write_samples_verdict(folder / GENERATOR_FILE)
+        grid = self._judge_grid(grid, folder / GENERATOR_FILE)
         write_file(self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png", grid)
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
@@ -475,16 +495,31 @@ class TrainingRun:
         checks = {"share_of_real_faces": self._variety, FEW_FACES_KEY: self._has_few_faces}
         write_file(folder / VARIETY_FILE, canonical_json(checks))
 
-    def _write_samples_verdict(self, generator: Path) -> None:
-        """Record whether the grids may show training faces. The record may be published, so it names no data."""
-        unfiltered = (UNKNOWN_DATA,) if trained_sets(load_generator(generator)) else ()
-        verdict = GeneratorVerdict(unfiltered_data=unfiltered)
+    def _note_weak_privacy(self) -> None:
+        """Flag a private run before it saves a generator whose ε for a person is above the limit for an image."""
+        if self.config.privacy.active and not (self.folder / WEAK_FILE).exists():
+            epsilon = self.person_guarantee().facts.get("dp_person_epsilon", 0)
+            if float(str(epsilon)) > EPSILON_MAX:
+                note_weak_for_people(self.folder)
+
+    def _judge_grid(self, grid: bytes, generator: Path) -> bytes:
+        """Say in the index, in the samples' record and in the returned grid whether it may show training faces.
+
+        The record may be published, so it names no data.
+        """
+        loaded = load_generator(generator)
+        verdict = GeneratorVerdict(unfiltered_data=(UNKNOWN_DATA,) if trained_sets(loaded) else ())
+        ImageIndex.usual().add(
+            generator_rows(loaded.digest, self.folder), unfiltered_rows(hashes_of(grid)[:1], verdict)
+        )
+        grid = OriginLabel.UNFILTERED.written_into(grid) if verdict.unfiltered_data else grid
         path, record = self.folder / SAMPLES / STAGE_FILE, stages_document(())
         with suppress(ExplainedError):  # a damaged file is replaced
             if read_stages(path):  # another command wrote images there, so both verdicts count
                 record = read_document(path) or record
                 verdict = GeneratorVerdict.of_all([GeneratorVerdict.of_record(path.read_bytes()), verdict])
         write_file(path, canonical_json(record | {VERDICT_FIELD: verdict.to_json()}))
+        return grid
 
     def verdict(self) -> RunVerdict:
         """Judge the run by its last checkpoint and its statistics.
@@ -511,7 +546,8 @@ class TrainingRun:
         seen = self.trainer.images_seen
         finished = self.trainer.step >= self.trainer.last_step
         if self.group.leads:
-            stages = self._stages(self._write_result())
+            stages = self._stages(digest := self._write_result())
+            ImageIndex.usual().add(generator_rows(digest, self.folder))
             write_stages(self.folder, (*stages, *self._measurements(stages)))
             if finished and self.config.privacy.active:
                 SecretFolder.of(self.folder).end()

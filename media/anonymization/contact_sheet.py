@@ -6,6 +6,7 @@ disappears from it too. It has no script: a click enlarges an image by opening i
 
 import hashlib
 import os
+from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from itertools import compress
@@ -20,6 +21,7 @@ from .anonymization_json import ResultEntry
 
 LIMITS: Final = "Hair, ears, body, clothes, text and the location stay recognisable, and so do file names."
 
+_HIDE_DELETED: Final = "addEventListener('error', event => event.target.closest('figure').remove(), true)"
 _HEAD: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; img-src 'self' file:; style-src 'unsafe-inline'">
@@ -103,9 +105,18 @@ def contact_sheet(
     return sheet_page(f"{warning}{_INSTRUCTIONS}<p>{LIMITS}</p>\n", sections)
 
 
-def sheet_page(introduction: str, sections: Mapping[str, Sequence[bytes]]) -> bytes:
-    """Return an HTML page of images. It begins with the HTML `introduction`, and `sections` maps titles to figures."""
-    parts = [f"{_HEAD}{introduction}".encode(errors="replace")]
+def sheet_page(
+    introduction: str, sections: Mapping[str, Sequence[bytes]], *, hides_deleted: bool = False
+) -> bytes:
+    """Return an HTML page of images. It begins with the HTML `introduction`, and `sections` maps titles to figures.
+
+    With `hides_deleted`, the page has a script that removes the figures whose files are gone.
+    """
+    head = _HEAD
+    if hides_deleted:
+        allowed = f"script-src 'sha256-{b64encode(hashlib.sha256(_HIDE_DELETED.encode()).digest()).decode()}'"
+        head = f"{head.replace('; img-src', f'; {allowed}; img-src')}<script>{_HIDE_DELETED}</script>\n"
+    parts = [f"{head}{introduction}".encode(errors="replace")]
     for title, figures in sections.items():
         if figures:
             count = counted(len(figures), "image")

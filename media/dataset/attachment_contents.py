@@ -30,7 +30,7 @@ from facechain.system.files.zip_bomb_limits import NestingBudget
 from .attachments import ATTACHMENT_BYTES_MAX, pieces_of
 from .columnar_files import describe_columnar, read_rows
 from .forms import is_columnar
-from .secret_files import START_BYTES, SecretSearch
+from .secret_files import START_BYTES, OwnSecrets, SecretSearch
 
 UNPACKED_BYTES_MAX: Final = 4 * ATTACHMENT_BYTES_MAX
 """Most bytes that are unpacked from one attachment."""
@@ -160,7 +160,7 @@ class _Search:
         if (members := _members(name, file, head)) is not None:
             file.seek(0)  # only here, since going back in a compressed stream reads it again from its start
             return self._in_archive(members, SecretSearch(secrets.own), depth)
-        return why_unreadable(head) or self._in_bytes(name, file, start)
+        return why_unreadable(head) or self._in_bytes(name, file, start, secrets.own)
 
     def _in_archive(
         self, members: Iterator[tuple[str, IO[bytes]]], secrets: SecretSearch, depth: int
@@ -174,7 +174,7 @@ class _Search:
         except _ARCHIVE_ERRORS:
             return _CLOSED
 
-    def _in_bytes(self, name: str, file: IO[bytes], head: bytes) -> str | None:
+    def _in_bytes(self, name: str, file: IO[bytes], head: bytes, own: OwnSecrets | None) -> str | None:
         is_wide = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         images, text = _IMAGES_IN_TABLE if _TABLE.search(name) else (), b""
         for piece in chain((head,), pieces_of(file)):
@@ -185,6 +185,8 @@ class _Search:
             text = text.replace(b"\\/", b"/")  # as some programs write JSON
             if any(pattern.search(text) for pattern in _TEXT_KEYS):
                 return _KEY
+            if own is not None and (secret := own.within(text)):
+                return f"it contains {secret}; remove that from the file, or move the file out of the folder"
             if any(pattern.search(text) for pattern in images):
                 return _IMAGES
         return None

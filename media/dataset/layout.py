@@ -6,6 +6,7 @@ has only the images and the files that describe them. Recognising a folder belie
 Source: ``docs/formats.md``, section "Batch folder".
 """
 
+import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -51,6 +52,8 @@ UMAP_FILE: Final = "clusters-umap.png"
 HISTOGRAM_FILE: Final = "cluster-sizes.png"
 MEDOIDS_FILE: Final = "cluster-medoids.png"
 COMPOSITION_FILE: Final = "cluster-descriptions.png"
+FACE_CHARTS: Final = (MEDOIDS_FILE, SCATTER_FILE, UMAP_FILE)
+"""The charts that show faces."""
 CHARTS: Final = frozenset(
     f"{CLUSTERING_FOLDER}/{name}"
     for name in (SCATTER_FILE, UMAP_FILE, HISTOGRAM_FILE, MEDOIDS_FILE, COMPOSITION_FILE)
@@ -158,3 +161,9 @@ def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], by
         if is_certain or not starts_as_json(content(BATCH_FILE)):
             return BatchLocation(prefix=prefix, is_produced=True, is_certain=is_certain)
     return BatchLocation(prefix=prefix, is_produced=False) if is_registered else None
+
+
+def files_in_manifest(data: bytes) -> set[bytes]:
+    """Return the hashes of the files that a manifest of `generate` or `produce` lists. Another file lists none."""
+    names = re.findall(rb'"name":"([0-9a-f]{64})"', data) if _OWN_FORMAT + b"manifest-" in data[:64] else ()
+    return {bytes.fromhex(name.decode()) for name in names}

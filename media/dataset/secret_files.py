@@ -8,6 +8,7 @@ place, or with the record of their folder, or by comparison with the data direct
 Source: ``docs/formats.md``, section "Secret files".
 """
 
+import os
 import posixpath
 import re
 from collections.abc import Callable, Iterable
@@ -22,6 +23,9 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
 from facechain.media.files.file_origin import SAMPLES_FILE, SAMPLES_HEIGHT, SHEET, is_sheet, png_size
 from facechain.media.files.file_origin import START_BYTES as START_BYTES  # noqa: PLC0414 - part of this check
+from facechain.media.privacy.image_index import APPLICATION_ID
+
+from .seed_text import seed_of_text
 
 SECRET_START: Final = b"facechain-secret-1\n"
 """Precedes the random bytes of a key or salt. It counts as part of the secret, so every release reads such a file."""
@@ -30,6 +34,7 @@ SAVED_KEY_SUFFIX: Final = ".saved-key"
 
 _SECRET: Final = "a secret key or salt"  # noqa: S105
 _SEED: Final = "the seed of a private batch"
+_CONTENT_KEY: Final = "the key of an encrypted batch"
 _TOKEN: Final = "an API token"  # noqa: S105
 _NAMES: Final = "the table of names that a private batch omits"
 _STATE: Final = "the state of a training run without privacy, which can reveal who was in the training data"
@@ -44,10 +49,14 @@ _NO_PRIVACY: Final = rb'config(?!.*"unit": "(?:image|identity)")'
 _BATCH: Final = _JSON + rb'(?=[^{]*"format": ?"facechain-batch-\d+")'
 _STAGES: Final = re.compile(_JSON + rb'\s*"format": ?"facechain-stages-\d+"')
 _MEASURED: Final = re.compile(rb'"stage_type": ?"(?:evaluation|privacy)"')
-_BATCH_SEED: Final = re.compile(_BATCH + rb'[^{]*"seed": ?"([0-9a-f]{64})"')
 _FORMATS: Final = (
     (re.escape(SECRET_START), _SECRET),
-    (rb"facechain-training-images-\d+\n", "the list of a run's training images"),
+    (rb"facechain-(?:training-images|real-faces)-\d+\n", "the list of a run's training images"),
+    (rb"facechain-weak-for-people-\d+\n", "a private run's note on its training data"),
+    (
+        rb"SQLite format 3\0.{52}" + APPLICATION_ID,
+        "a data directory's index, which reveals who was in a training set",
+    ),
     (
         rb"\x93NUMPY.{,200}" + "facechain-portrait-labels-".encode("utf-32-le"),
         "a table of the names and labels of real faces",
@@ -84,7 +93,19 @@ _BY_PLACE: Final = (
     (_RAW_SECRET, re.compile(r"(^|/)seeds/labels\.secret\Z"), _SECRET),
     (_NAMES_TABLE, re.compile(r"-[0-9a-f]{16}\.jsonl\Z"), _NAMES),
 )
-_IN_DATA_DIR: Final = {"seeds/*.seed": _SEED, "seeds/*.secret": _SECRET, "*-token": _TOKEN, "names/*": _NAMES}
+_IN_DATA_DIR: Final = {
+    "seeds/*.secret": _SECRET,
+    "*-token": _TOKEN,
+    "tokens/*.json": _TOKEN,
+    "names/*": _NAMES,
+}
+_HEX: Final = re.compile(rb"(?<![0-9a-fA-F])[0-9a-fA-F]{64}(?![0-9a-fA-F])")
+_HEX_AS_ZEROS: Final = bytes.maketrans(b"123456789abcdefABCDEF", b"0" * 21)
+_ANY_HEX: Final = b"0" * 64
+"""A large file without this, once it is translated, need not be searched with the slower `_HEX`."""
+_TYPED_SEED: Final = re.compile(rb"""seed["']?\s*+[=: ]\s*+(["'])?((?(1)[^"'\n]|[^\s"',)]){20,200})""")
+"""Matches the value of `--seed` or `seed=`, if it is long enough to be random. A short one is no secret."""
+_TOKEN_BYTES_MIN: Final = 16
 _RECORDS: Final = {
     _SECRET: re.compile(
         _JSON + rb'.*(?:"noise_multiplier": [^{}]*"unit": "i|"salted commitment")', re.DOTALL
@@ -101,28 +122,45 @@ def fingerprint(content: bytes) -> str:
 
 
 class OwnSecrets:
-    """The secrets of a data directory whose renamed copies only a comparison can find."""
+    """The secrets of a data directory whose copies only a comparison can find."""
 
     def __init__(
-        self, data_dir: Path, is_private_seed: Callable[[bytes], bool], tokens: Iterable[str] = ()
+        self, data_dir: Path, has_private_seed: Callable[[Iterable[bytes]], bool], tokens: Iterable[str] = ()
     ) -> None:
         """Collect the secrets in `data_dir`. `tokens` are those that its settings keep in other places."""
-        self._is_private_seed = is_private_seed
-        saved = data_dir.glob(f"seeds/*{SAVED_KEY_SUFFIX}")
-        self._known = {path.stem: "the key of an encrypted batch" for path in saved}
-        self._known |= {fingerprint(token.encode()): _TOKEN for token in tokens}
+        self._has_private_seed, self._tokens = has_private_seed, {token.encode() for token in tokens}
+        self._known = {path.stem: _CONTENT_KEY for path in data_dir.glob(f"seeds/*{SAVED_KEY_SUFFIX}")}
+        self._known |= {fingerprint(token): _TOKEN for token in self._tokens}
+        self._token_hashes = set[bytes]()
         for pattern, what in _IN_DATA_DIR.items():
             for path in data_dir.glob(pattern):
                 with suppress(OSError), path.open("rb") as file:
-                    self._known[fingerprint(file.read(START_BYTES))] = what
+                    self._known[fingerprint(content := file.read(START_BYTES))] = what
+                    if what == _TOKEN and path.suffix == ".json":  # a named token's file has only its hash
+                        self._token_hashes.update(_HEX.findall(content))
+                    elif what == _TOKEN:
+                        self._tokens.add(content.strip())
         self._known.pop(fingerprint(b""), None)
 
     def identify(self, start: bytes) -> str | None:
         """Return which secret the file with this start is, or None."""
-        batch = _BATCH_SEED.match(start)
-        if batch is not None and self._is_private_seed(bytes.fromhex(batch[1].decode())):
-            return f"a batch.json with {_SEED}"
         return self._known.get(fingerprint(start))
+
+    def within(self, text: bytes) -> str | None:
+        """Return which secret a piece of a file contains, as a script may, or None."""
+        if any(len(token) >= _TOKEN_BYTES_MIN and token in text for token in self._tokens):
+            return _TOKEN
+        words = set(_HEX.findall(text)) if _ANY_HEX in text.translate(_HEX_AS_ZEROS) else set()
+        if self._token_hashes and any(sha256(word).hex().encode() in self._token_hashes for word in words):
+            return _TOKEN
+        values = [bytes.fromhex(word.decode()) for word in words]
+        if _CONTENT_KEY in self._known.values() and not self._known.keys().isdisjoint(
+            map(fingerprint, values)
+        ):
+            return _CONTENT_KEY
+        typed = (os.fsdecode(found[2]) for found in _TYPED_SEED.finditer(text))
+        seeds = [*values, *map(seed_of_text, typed)]
+        return _SEED if seeds and self._has_private_seed(seeds) else None
 
 
 class SecretSearch:

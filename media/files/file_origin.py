@@ -19,7 +19,7 @@ import json
 import os
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
@@ -30,7 +30,7 @@ from facechain.system.errors import FileRejected
 from facechain.system.files.file_names import BATCH_FILE, ORIGIN_FILE
 from facechain.system.files.file_sources import Source
 
-from .image_finder import FoundImage, join_names
+from .image_finder import FoundImage
 
 CROPS_FILE: Final = "crops.jsonl"
 CROPS_FORMAT: Final = "facechain-crops-1"
@@ -91,11 +91,6 @@ class FileOrigin:
             real_faces=tuple(dict.fromkeys(name for origin in distinct for name in origin.real_faces)),
             anonymized=tuple(dict.fromkeys(name for origin in distinct for name in origin.anonymized)),
         )
-
-
-def real_faces_reason(names: Sequence[str]) -> str:
-    """Return why these files or folders from `facechain crop` are refused."""
-    return f"{join_names(names)} came from `facechain crop`, so those images show real people"
 
 
 def origin_record(earlier: bytes, *, has_real_faces: bool, is_seed_guessable: bool) -> bytes:

@@ -8,7 +8,7 @@ in place.
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -26,11 +26,21 @@ from facechain.media.files.file_origin import (
     is_sheet,
     origin_of_each,
     origin_record,
-    real_faces_reason,
 )
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import (
+    Fact,
+    ImageIndex,
+    Known,
+    Row,
+    copy_rows,
+    rows_of,
+    unfiltered_rows,
+)
+from facechain.media.privacy.rules import Facts, Finding, Findings, in_verdict, merged, refusals, with_known
 from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
     NUMBERING_FILE,
@@ -88,6 +98,7 @@ def mark_files(
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
     on_left_out: Callable[[LeftOut], object] | None = None,
     disclose: Iterable[str] = (),
+    data_dir: Path | str | None = None,
 ) -> MarkReport:
     """Copy each image into the folder `out`, marking the copy as AI-generated. Return a report on all images.
 
@@ -102,11 +113,13 @@ def mark_files(
         watermark: also embed a watermark, of the kind that the marker was opened with.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive in which files were skipped.
-        disclose: pass `["crops"]` to mark images that came from `facechain crop`, and `["unfiltered"]` to mark faces
+        disclose: pass `["crops"]` to mark real faces, such as crops or training images, and `["unfiltered"]` to mark faces
             of your own generator that were not reliably compared with its training data.
+        data_dir: the data directory whose index knows those images, and remembers the copies. The default is that
+            of the commands.
 
     Raises:
-        CropsRefusedError: there are crops, and they were not disclosed. Nothing was written.
+        CropsRefusedError: there are real faces, and they were not disclosed. Nothing was written.
         UnfilteredRefusedError: there are unfiltered faces, and they were not disclosed. Nothing was written.
     """
     files: list[MarkedFile] = []
@@ -114,40 +127,77 @@ def mark_files(
     with open_images(
         paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=on_left_out
     ) as images:
-        origins, verdicts = origin_of_each(images), list(_verdicts_on(images))
-        disclosed = read_disclosures(disclose)
-        crops = _find_crops(images, origins)
-        if crops and Disclosure.CROPS not in disclosed:
-            raise CropsRefusedError(
-                f"nothing was marked, because {real_faces_reason(crops)}",
-                advice="leave them out, or pass disclose=['crops'] if the faces are synthetic",
-            )
-        if Disclosure.UNFILTERED not in disclosed:
-            _refuse_unfiltered(images, verdicts)
-        if crops:
+        index = ImageIndex.usual() if data_dir is None else ImageIndex(Path(data_dir).expanduser())
+        originals = _examine(images, index)
+        _refuse(originals, read_disclosures(disclose))
+        if any(original.is_real for original in originals):
             make_private_folder(Path(out))
-        output = _MarkedFolder(out, marker, watermark=watermark)
+        output = _MarkedFolder(out, marker, index, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
-        for number, (image, origin, verdict) in enumerate(zip(images, origins, verdicts, strict=True), 1):
+        for number, original in enumerate(originals, 1):
             on_progress("mark", number, len(images))
             try:
-                files.append(output.write(image, origin, verdict))
+                files.append(output.write(original))
             except Exception as error:
                 if not callable(getattr(error, "diagnostics", None)):
                     raise
-                failed.append(FailedFile(source=image.name, error=error))
+                failed.append(FailedFile(source=original.image.name, error=error))
         output.sync()
     return MarkReport(files=tuple(files), failed=tuple(failed))
 
 
-def _find_crops(images: Sequence[FoundImage], origins: Sequence[FileOrigin]) -> list[str]:
-    """Name the folders, or else the images, that came from `facechain crop`."""
-    names = list(FileOrigin.of_all(origins).real_faces)
-    for image in () if names else images:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Original:
+    """An image that is to be marked, with what its folders, its label and the index say about it."""
+
+    image: FoundImage
+    origin: FileOrigin
+    verdict: GeneratorVerdict
+    label: OriginLabel | None
+    hashes: list[bytes]
+    known: Known
+
+    @property
+    def is_real(self) -> bool:
+        return bool(self.origin.real_faces) or self.label is OriginLabel.REAL_FACES or self.known.is_real
+
+    def findings(self) -> Findings:
+        is_crop, name = self.label is OriginLabel.REAL_FACES, self.image.name
+        of_file: Findings = {
+            Finding.CROPS: self.origin.real_faces or ([name] if is_crop else []),
+            Finding.UNFILTERED: [name] if self.label is OriginLabel.UNFILTERED else [],
+        }
+        of_folder = {} if self.known.is_filtered else in_verdict(self.verdict, str(self.image.given))
+        return merged(with_known(of_file, [(name, self.known)]), of_folder)
+
+    def rows_for(self, copy: bytes) -> Iterator[Row]:
+        """Yield the rows with which the copy that has this pixel hash inherits all that is known."""
+        yield from copy_rows((original, copy) for original in self.hashes[:1])
+        yield from rows_of(Fact.REAL, [copy] if self.is_real else ())
+        lacking = (*self.known.unfiltered_data, *self.verdict.unfiltered_data)
+        yield from unfiltered_rows([copy], replace(self.verdict, unfiltered_data=lacking))
+
+
+def _examine(images: Sequence[FoundImage], index: ImageIndex) -> list[_Original]:
+    labels, hashes = dict[int, OriginLabel | None](), [list[bytes]() for _ in images]
+    for at, image in enumerate(images):
         with suppress(ReportedError):  # marking reports a file that cannot be read
-            if read_origin_label(image.read()) is OriginLabel.REAL_FACES:
-                names.append(image.name)
-    return names
+            labels[at], hashes[at] = read_origin_label(data := image.read()), hashes_of(data)
+    known, described = (
+        index.look_up(hashes),
+        zip(images, origin_of_each(images), _verdicts_on(images), strict=True),
+    )
+    return [
+        _Original(
+            image=image,
+            origin=origin,
+            verdict=verdict,
+            label=labels.get(at),
+            hashes=hashes[at],
+            known=known.get(at, Known()),
+        )
+        for at, (image, origin, verdict) in enumerate(described)
+    ]
 
 
 def _verdicts_on(images: Sequence[FoundImage]) -> Iterator[GeneratorVerdict]:
@@ -156,23 +206,22 @@ def _verdicts_on(images: Sequence[FoundImage]) -> Iterator[GeneratorVerdict]:
         yield from (search.of_image(image.given, image.inside) for image in group)
 
 
-def _refuse_unfiltered(images: Sequence[FoundImage], verdicts: Sequence[GeneratorVerdict]) -> None:
-    """Refuse what the gate would refuse to publish, because the copies do not have their source's records."""
-    for image, verdict in zip(images, verdicts, strict=True):
-        if verdict.may_be_copies:
-            raise UnfilteredRefusedError(
-                f"nothing was marked, because the faces of {image.given} were not reliably compared with the real faces that "
-                f"their generator learned, so they may be copies{verdict.according_to}",
-                advice="make them with `facechain produce`, which filters them, or pass disclose=['unfiltered']",
-            )
+def _refuse(originals: Sequence[_Original], disclosed: frozenset[Disclosure]) -> None:
+    """Refuse what the gate would refuse to publish, because the copies may be published in other ways."""
+    found = merged(*(original.findings() for original in originals))
+    if refused := refusals(Facts(found=found, can_be_withheld=False), disclosed):
+        is_unfiltered = all(refusal.kind is Disclosure.UNFILTERED for refusal in refused)
+        raise (UnfilteredRefusedError if is_unfiltered else CropsRefusedError).of(
+            refused, disclosed=disclosed
+        )
 
 
 class _MarkedFolder(ResultFolder):
     """Writes the marked copies of one `mark_files` call into the output folder."""
 
-    def __init__(self, path: Path | str, marker: Marker, *, watermark: bool) -> None:
+    def __init__(self, path: Path | str, marker: Marker, index: ImageIndex, *, watermark: bool) -> None:
         super().__init__(path)
-        self._marker = marker
+        self._marker, self._index = marker, index
         self._has_watermarks = watermark
         self._numbers: dict[str, tuple[bytes, int]] = {}
         """For each output file not yet written, the (seed, serial number) that determine its watermark code."""
@@ -197,40 +246,44 @@ class _MarkedFolder(ResultFolder):
             write_file(file, numbering.encode())
         self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
 
-    def write(self, image: FoundImage, origin: FileOrigin, verdict: GeneratorVerdict) -> MarkedFile:
+    def write(self, original: _Original) -> MarkedFile:
         """Write the marked copy of an image, unless an earlier run already did."""
-        if origin.anonymized:
+        image = original.image
+        if original.origin.anonymized:
             raise anonymized_image_error(
                 f"{ANONYMIZATION_FILE} in its folder shows that it is an anonymised photograph"
             )
         data, target = image.read(), self.path / image.output_name
         if is_sheet(data, lambda: data):
             raise CropsRefusedError(f"it is {SHEET}", advice="move it out of the folder")
-        record = partial(self._record_origin, image, origin, verdict)
+        record = partial(self._record_origin, original)
         notes = None if self.has(image.output_name) else self._mark(image, data, record)
         if notes is None:
-            self.read_existing(image, lambda marked: self._is_copy(marked, data))
+            copy = self.read_existing(image, lambda marked: self._is_copy(marked, data))
             with self.locked():
-                record()
+                record(hashes_of(copy)[0])
         return MarkedFile(
             source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
         )
 
-    def _record_origin(self, image: FoundImage, origin: FileOrigin, verdict: GeneratorVerdict) -> None:
-        """If the image shows a real face, or its seed can be guessed, say so in the folder of its copy."""
-        if not (origin.real_faces or verdict.is_seed_guessable):
+    def _record_origin(self, original: _Original, copy: bytes) -> None:
+        """Add a copy's pixel hash to the index. If it is a real face or its seed can be guessed, say so in its folder too."""
+        self._index.add(original.rows_for(copy))
+        image, verdict = original.image, original.verdict
+        is_real = bool(original.origin.real_faces) or original.known.is_real
+        if not (is_real or verdict.is_seed_guessable):
             return
         file = (self.path / image.output_name).with_name(ORIGIN_FILE)
         earlier = read_path(str(file), START_BYTES) if file.is_file() else b""
-        record = origin_record(
-            earlier, has_real_faces=bool(origin.real_faces), is_seed_guessable=verdict.is_seed_guessable
-        )
+        record = origin_record(earlier, has_real_faces=is_real, is_seed_guessable=verdict.is_seed_guessable)
         if record != earlier:
             with suppress(FileExistsError, NotADirectoryError):  # `create` reports those
                 make_folders(file.parent)
                 write_file(file, record)
 
-    def _mark(self, image: FoundImage, data: bytes, record: Callable[[], None]) -> tuple[str, ...] | None:
+    def _mark(
+        self, image: FoundImage, data: bytes, record: Callable[[bytes], None]
+    ) -> tuple[str, ...] | None:
         """Mark an image, write its output file, and return notes on what the copy could not preserve.
 
         Return None if another process wrote a file of that name meanwhile.
@@ -241,10 +294,12 @@ class _MarkedFolder(ResultFolder):
         if self._has_watermarks and name not in self._numbers:
             return None
         seed, number = self._numbers.pop(name, (None, 0))
-        marked = self._marker.mark(data, None if seed is None else watermark_code(seed, number), seed=seed)
+        marked = self._marker.mark_file(
+            data, None if seed is None else watermark_code(seed, number), seed=seed
+        )
         with self.locked():
             if not self.has(name):  # the record comes first, so that no crash leaves a copy without it
-                record()
+                record(marked.pixel_hash)
             return marked.notes if self.create(image, marked.data) else None
 
     def _is_copy(self, marked: bytes, data: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""Writes and reads the label by which a crop or an anonymised photograph says what it is.
+"""Writes and reads the label by which a crop, an anonymised photograph or an unfiltered face says what it is.
 
 The label is one unsigned XMP property. Unlike the record in a command's output folder, it travels with a copy of the
 file, and marking keeps it. It guards against the owner's mistakes, and is no evidence for anyone else.
@@ -20,15 +20,17 @@ PROPERTY: Final = "FacechainOrigin"
 
 
 class OriginLabel(StrEnum):
-    """What an image that facechain made from a photograph shows."""
+    """What an image that facechain made shows."""
 
     REAL_FACES = "real-faces"
     REPLACED_FACES = "replaced-faces"
     COVERED_FACES = "covered-faces"
+    UNFILTERED = "unfiltered"
+    """Generated faces that may be copies of their generator's training faces."""
 
     @property
     def is_anonymized(self) -> bool:
-        return self is not OriginLabel.REAL_FACES
+        return self in {OriginLabel.REPLACED_FACES, OriginLabel.COVERED_FACES}
 
     def added_to(self, packet: bytes | None) -> bytes:
         """Return an XMP packet with this label, and with the properties of `packet`."""

@@ -77,13 +77,17 @@ def is_composite_type(source: str) -> bool:
     return ORIGINS.get(term_of(source)) is Origin.COMPOSITE
 
 
-def states_composite(data: bytes) -> bool:
-    """Return whether an image file's XMP or C2PA manifest says that the image is only partly AI-generated.
+def stated_origins(data: bytes) -> set[Origin | None]:
+    """Return what an image file's XMP and C2PA manifest say about how it was made, whether or not that is trusted."""
+    return {
+        *(ORIGINS.get(term_of(address)) for address in read_sources(data)),
+        read_manifest_facts(data).origin,
+    }
 
-    The manifest's signature is not checked.
-    """
-    in_xmp = (ORIGINS.get(term_of(address)) for address in read_sources(data))
-    return Origin.COMPOSITE in in_xmp or read_manifest_facts(data).origin is Origin.COMPOSITE
+
+def states_composite(data: bytes) -> bool:
+    """Return whether an image file says that the image is only partly AI-generated."""
+    return Origin.COMPOSITE in stated_origins(data)
 
 
 def with_source(data: bytes, source: str) -> EditedFile:

@@ -4,14 +4,25 @@ Verification alone does not show this. Any key of a network can register a chang
 and that copy then verifies as a separate batch.
 """
 
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from facechain.client.base.errors import CheckFailedError
+from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.batch_parts import all_parts, stage_details
 from facechain.consensus.audit.batch_versions import predecessor_in, version_number
 from facechain.consensus.base.display import short_batch_id
-from facechain.consensus.base.steps import Command, Step
+from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.consensus.statement import group_id
+from facechain.media.dataset.layout import REGISTRATION_FILE
+from facechain.media.dataset.registration_file import FILE_BYTES_MAX
+from facechain.media.dataset.title import title_in
+from facechain.media.files.listed_paths import OWN_REGISTRATION
+from facechain.system.errors import FileRejected
+from facechain.system.files.file_sources import read_path
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,7 +41,8 @@ class ExpectedBatch:
     is_required: bool
     """Whether the check fails if the data set is another batch.
 
-    If False, the link was given only to name the network, and a mismatch is only reported.
+    If False, the link was given only to name the network, and a mismatch is only reported, unless the data set
+    claims to be the link's.
     """
 
     def matches(self, batch: RegisteredBatch) -> bool:
@@ -88,6 +100,38 @@ class ExpectedBatch:
                 f"{path} contains one part that claims to belong to the linked batch, but this cannot be "
                 "checked without the other parts"
             )
+        download = Step("download the linked batch with ", _FETCH)
         if self.is_required:
-            raise CheckFailedError(text, advice=Step("download the linked batch with ", _FETCH))
+            raise CheckFailedError(text, advice=download)
+        if claim := self._claim(path, batch):
+            other = f"if you do mean another batch, pass --trust-network {(self.link.network or b'').hex() or 'ID'}"
+            raise CheckFailedError(f"{text}, and {claim}", advice=Plan(download, other))
         return text
+
+    def _claim(self, path: Path, batch: RegisteredBatch) -> str | None:
+        """Return how another batch could be taken for the link's, if it could."""
+        if predecessor_in(batch.details) == self.link.batch:
+            return "it claims to replace the linked one"
+        for name in (REGISTRATION_FILE, OWN_REGISTRATION):
+            with suppress(OSError, FileRejected):
+                if self.link.batch.hex().encode() in read_path(str(path / name), FILE_BYTES_MAX):
+                    return f"its {name} names the linked one"
+        if (title := title_in(batch.details)) is None:
+            return None
+        try:
+            with ThreadPoolExecutor(1) as thread:  # the caller's event loop may be running
+                linked = thread.submit(lambda: asyncio.run(self._title())).result()
+        except ClientError:
+            return "the link's node could not say whether it has the linked one's title"
+        return (
+            "it has the linked one's title"
+            if (linked or "").casefold().split() == title.casefold().split()
+            else None
+        )
+
+    async def _title(self) -> str | None:
+        """Ask the link's node for its batch's title. The link's author chose that node, so its answer is taken."""
+        async with NodeApi(self.link.node, patience_seconds=0) as client:
+            first, *_ = await all_parts(client, self.link.batch) or (self.link.batch,)
+            header = (await client.statement(first)).content.get("batch") or {}
+            return title_in(await stage_details(client, header, "clustering"))

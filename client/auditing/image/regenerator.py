@@ -34,6 +34,8 @@ from facechain.consensus.audit.model_terms import has_declared_origin
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import sha256
+from facechain.media.built_in_generators import built_in_generator
+from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.portraits.recipe import (
     CannotRegenerate,
     PortraitRecipe,
@@ -96,6 +98,16 @@ class RegenerationPolicy:
     """The seed of a private batch."""
     open_generator: Callable[[Provenance, bytes], Compare] | None = None
     """Opens a model other than `portraits`, given the verified seed. It is used only if `regenerate` is True."""
+
+
+def _how_to_run(provenance: Provenance) -> str:
+    """Return what a reader needs to generate the images of another model, to be added to a sentence."""
+    options = "--regenerate" if provenance.header.public else "--regenerate --seed SEED"
+    if provenance.model is not None and built_in_generator(provenance.model.stage.artifact):
+        return f"; to run it anyway, pass {options}"
+    if (published := PublishedModel.of(provenance)) is not None:
+        return f"; to run it anyway, fetch it with --include-model, and pass {options} --generator {published.name}"
+    return ", and was not published, so only someone who has its file can run it, with --generator"
 
 
 @cache
@@ -301,9 +313,7 @@ class Regenerator:
             advice = "leave out --regenerate to check only the registration"
             return self._cannot(CheckFailedError(error.message, advice=advice))
         if not (names_portraits(provenance) or self._policy.regenerate):
-            return not_tried(
-                "its generator is not the built-in `portraits`; to run it anyway, pass --regenerate"
-            )
+            return not_tried(f"its generator is not the built-in `portraits`{_how_to_run(provenance)}")
         async with self._opening:
             if provenance.batch not in self._parts:
                 try:

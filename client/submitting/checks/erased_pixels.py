@@ -21,8 +21,7 @@ from facechain.media.files.image_finder import join_names
 if TYPE_CHECKING:
     from facechain.client.base.listing_responses import ImageStatus
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Draft, Outbox
-    from facechain.consensus.image_records import Records
+    from facechain.client.submitting.outbox.store import Outbox
 
 SINGLE_LOOK_UPS_MAX: Final = 256
 """Most images whose registrations are asked for one by one. For more, listing their batches takes fewer requests."""
@@ -46,8 +45,8 @@ class ErasedImages(NamedTuple):
 
 async def find_erased(
     client: NodeApi,
-    draft: Draft,
-    records: Records,
+    author: bytes,
+    file_hashes: Sequence[bytes] | None,
     *,
     found: Sequence[ImageStatus],
     waiting: Mapping[bytes, ErasedFile],
@@ -55,7 +54,8 @@ async def find_erased(
 ) -> ErasedImages:
     """Find the images that an erasure covers. If a dry run does not know its key, every key's erasures count.
 
-    `found` has the status of each record's pixels, and `waiting` the `unconfirmed_erasures` from just before that.
+    `found` has the status of each image's pixels, and `waiting` the `unconfirmed_erasures` from just before that.
+    `file_hashes` is None for encrypted files, which are new whatever their images are.
     """
     waiting_pixels = {file.pixel_hash for file in waiting.values()}
     suspects = {
@@ -63,28 +63,29 @@ async def find_erased(
         for index, image in enumerate(found)
         if image.claims > 1 or image.file_state is FileState.ERASED or image.hash in waiting_pixels
     }
-    erased: list[str] = []
-    if suspects and not draft.is_encrypted:  # encrypted files are new, whatever their images are
-        files = await client.find([records[index].file_hash for index in suspects])
+    erased: dict[str, None] = {}
+    if suspects and file_hashes is not None:
+        files = await client.find([file_hashes[index] for index in suspects])
         for index, file in zip(list(suspects), files, strict=True):
             if file.file_state is FileState.ERASED or file.hash in waiting:
-                erased.append(describe(index))
+                erased[describe(index)] = None
             if file.file_state is not None or file.hash in waiting:  # its first registration decides
                 del suspects[index]
     if not suspects:
-        return ErasedImages(files=erased)
+        return ErasedImages(files=list(erased))
     barring = [*waiting.values(), *await _erased_files(client, list(suspects.values()))]
-    if draft.author:
-        keys = {draft.author, *await predecessors(client, draft.author)}
+    if author:
+        keys = {author, *await predecessors(client, author)}
         barring = [file for file in barring if file.author in keys]
     barred = {file.pixel_hash for file in barring}
-    return ErasedImages(erased, [describe(at) for at, image in suspects.items() if image.hash in barred])
+    copies = dict.fromkeys(describe(at) for at, image in suspects.items() if image.hash in barred)
+    return ErasedImages(list(erased), list(copies))
 
 
 def barred_reason(copies: Sequence[str], key: str) -> str:
     return (
-        f"these images have the same pixels as erased files, and {key} can never publish those pixels "
-        f"again: {join_names(copies)}"
+        f"these images have the same pixels as erased files, or show those, and {key} can never publish those "
+        f"pixels again: {join_names(copies)}"
     )
 
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.client.submitting.outbox.batch_index import generation_of
 from facechain.client.submitting.outbox.seed_uses import (
-    generation_of,
     last_index,
     uses_at_node,
     uses_in_outbox,

@@ -1,16 +1,15 @@
 """Keeps the names of local files and folders off the chain."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from facechain.client.base.errors import CheckFailedError
-from facechain.client.submitting.outbox.archive import with_archived
+from facechain.client.submitting.outbox.batch_index import BatchIndex
+from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.dataset.local_names import neutral_names
+from facechain.media.privacy.image_index import Fact
 
 if TYPE_CHECKING:
-    from facechain.client.batch.provenance_stages import StageDraft
     from facechain.client.submitting.outbox.store import Outbox
     from facechain.media.marks.generator_model import AnyStage
 
@@ -28,18 +27,14 @@ def with_public_names[StageT: AnyStage](
             renamed.append(stage)
             continue
         earlier = (
-            other.name
-            for other in _signed_stages(outbox, network)
-            if (other.stage_type, other.artifact) == (stage.stage_type, stage.artifact)
-            and stage.name in {neutral, other.name}
-            and dict(other.details).keys() >= dict(stage.details).keys()
+            name
+            for on, kind, name, details in map(
+                parse_json, BatchIndex(outbox).values([stage.artifact], Fact.STAGE)
+            )
+            if (network is None or network.hex() == on)
+            and kind == stage.stage_type.label
+            and stage.name in {neutral, name}
+            and dict(stage.details).keys() <= set(details)
         )
         renamed.append(replace(stage, name=next(earlier, neutral)))  # type: ignore[type-var]
     return tuple(renamed)
-
-
-def _signed_stages(outbox: Outbox, network: bytes | None) -> Iterator[StageDraft]:
-    for batch in with_archived(outbox):
-        with suppress(CheckFailedError, OSError):
-            if batch.is_signed and network in {None, (draft := batch.draft()).network}:
-                yield from draft.stages

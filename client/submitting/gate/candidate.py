@@ -1,11 +1,10 @@
-"""Defines `Candidate`, which has everything that the gate's checks may look at."""
+"""Defines `Candidate`, the images that the gate is asked about, and finds what is known about them."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property, partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
 from facechain.client.base.failures import Failure, failure_of
@@ -18,7 +17,7 @@ from facechain.client.submitting.checks.erased_pixels import (
     find_erased,
     unconfirmed_erasures,
 )
-from facechain.client.submitting.outbox.archive import with_archived
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
 from facechain.consensus.base.bounded_json import parse_json
@@ -27,6 +26,7 @@ from facechain.media.dataset.batch_file import FILE_BYTES_MAX
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
+from facechain.media.privacy.rules import Finding
 from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:
@@ -34,31 +34,32 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Draft, OutboxBatch
-    from facechain.client.submitting.request import SubmitRequest
     from facechain.consensus.image_records import Records
+    from facechain.media.privacy.image_index import Known
+    from facechain.system.data_dir import DataDir
 
 LOOK_UPS_MIN: Final = 16
 
 
 @dataclass(kw_only=True)
 class Candidate:
-    """A batch that is about to be signed, or whose files are about to be uploaded for the first time."""
+    """Images that are about to be signed, or whose files are about to be uploaded for the first time."""
 
     client: NodeApi | None
-    """None in a dry run without a node."""
+    """None if there is no node to ask."""
     outboxes: Sequence[Outbox]
-    draft: Draft
-    """Its `with_objects` and `disclose` are those of the present attempt. Its `path` leads to the folder's records."""
-    records: Records
-    content: PrivateContent
+    author: bytes
+    network: bytes | None
+    publication: Publication
+    uploads: bool
+    disclose: Collection[str]
+    images: Sequence[tuple[bytes, bytes]]
+    """The pixel hash and the file hash of each image that is registered."""
     describe: Callable[[int], str]
-    """Returns the name of the image at a position in `records`."""
-    has_new_images: bool = False
-    """Whether the pixels were made just now, so that no earlier batch can have them."""
-    reads_archive: bool = True
-    """Without it, confirmed batches that have left the outbox are known only through the node."""
-    is_unchecked: bool = False
-    """Whether the files were never searched for real faces, and are no longer there to be searched."""
+    """Returns the name of the image at a position in `images`."""
+    content: PrivateContent
+    draft: Draft | None = None
+    """The batch's description, if the images are a batch of this data directory."""
     _waiting: Mapping[bytes, ErasedFile] = field(default_factory=dict, init=False)
     """The files whose erasure was still in no block just before `statuses` asked the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
@@ -66,119 +67,142 @@ class Candidate:
 
     @classmethod
     def of_folder(
-        cls, client: NodeApi | None, outbox: Outbox, folder: BatchFolder, draft: Draft, request: SubmitRequest
+        cls,
+        client: NodeApi | None,
+        outbox: Outbox,
+        folder: BatchFolder,
+        draft: Draft,
+        data_dir: DataDir | None,
     ) -> Candidate:
-        """Describe a batch that was just read. The request's data directory counts too, if `outbox` is elsewhere."""
-        own = outbox if request.data_dir is None else Outbox.of(request.data_dir)
-        return cls(
-            client=client,
-            outboxes=[outbox] if own.root == outbox.root else [outbox, own],
-            draft=draft,
-            records=folder.records,
-            content=folder.content,
-            describe=lambda at: folder.describe(folder.names[at]),
-            has_new_images=request.has_new_images,
-        )
+        """Describe a batch that was just read. The outbox of `data_dir` counts too, if `outbox` is elsewhere."""
+        own = [] if data_dir is None or Outbox.of(data_dir).root == outbox.root else [Outbox.of(data_dir)]
+        describe = lambda at: folder.describe(folder.names[at])  # noqa: E731
+        return cls._of(client, [outbox, *own], draft, folder.records, describe, folder.content)
 
     @classmethod
     def of_saved(cls, client: NodeApi, outbox: Outbox, batch: OutboxBatch, draft: Draft) -> Candidate:
         """Describe a batch in the outbox. This reads its files again, as far as they are still there."""
-        records, listed = batch.records(), batch.file_list()
-        attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
-        search = partial(search_files, images=set(records.file_hashes()), attached=attached)
-        is_gone = draft.folder is None and not draft.is_list
+        records, listed, content = batch.records(), batch.file_list(), PrivateContent()
+        if draft.folder is not None:
+            attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
+            content = search_files(draft.folder, set(records.file_hashes()), attached)
         # A generator's own output has no crops, and files that must be uploaded have their own check.
-        needs_search = draft.micro_batch == 0 and not draft.uploads_files
+        elif not (draft.is_list or draft.micro_batch or draft.uploads_files) and batch.predates_gate():
+            content = PrivateContent(found={Finding.UNCHECKED: [draft.source]})
+        return cls._of(
+            client, [outbox], draft, records, lambda at: f"image {at + 1} of {draft.source}", content
+        )
+
+    @classmethod
+    def _of(  # noqa: PLR0917
+        cls, client: NodeApi | None, outboxes: Sequence[Outbox], draft: Draft, records: Records,
+        describe: Callable[[int], str], content: PrivateContent,
+    ) -> Candidate:  # fmt: skip
         return cls(
             client=client,
-            outboxes=[outbox],
+            outboxes=outboxes,
+            author=draft.author,
+            network=draft.network,
+            publication=draft.publication,
+            uploads=draft.with_objects,
+            disclose=draft.disclose,
+            images=list(zip(records.pixel_hashes(), records.file_hashes(), strict=True)),
+            describe=describe,
+            content=content,
             draft=draft,
-            records=records,
-            content=PrivateContent() if draft.folder is None else search(Path(draft.path)),
-            describe=lambda at: f"image {at + 1} of {draft.source}",
-            is_unchecked=is_gone and needs_search and batch.predates_gate(),
         )
 
     @property
     def publishes_files(self) -> bool:
-        return self.draft.publication is Publication.PUBLISHED and self.draft.with_objects
+        return self.publication is Publication.PUBLISHED and self.uploads
 
     @cached_property
-    def pixel_hashes(self) -> list[bytes]:
-        """Those of the registered images, in their order, followed by those of the attached images to be uploaded."""
-        return [*self.records.pixel_hashes(), *(self.content.attached_images if self.publishes_files else ())]
+    def indexes(self) -> list[BatchIndex]:
+        return [BatchIndex(outbox) for outbox in self.outboxes]
+
+    @cached_property
+    def _with_attached(self) -> list[tuple[bytes, bytes]]:
+        return [*self.images, *(self.content.attached_images if self.publishes_files else ())]
 
     def name_of(self, at: int) -> str:
-        """Return the name of the image at a position in `pixel_hashes`."""
-        return (
-            self.describe(at)
-            if at < len(self.records)
-            else self.content.attached_images[self.pixel_hashes[at]]
-        )
+        """Return the name of a registered image, or at the positions after those, of an attached one."""
+        is_registered = at < len(self.images)
+        return self.describe(at) if is_registered else self.content.attached_images[self._with_attached[at]]
+
+    @cached_property
+    def known(self) -> dict[int, Known]:
+        """What the index says about the images, by the positions that `name_of` takes."""
+        return self.indexes[-1].look_up(self._with_attached)
+
+    @cached_property
+    def shown(self) -> list[tuple[int, bytes]]:
+        """The position and pixel hash of each image, and then of all that one shows or is a copy of."""
+        related = ((at, digest) for at, image in self.known.items() for digest in sorted(image.related))
+        return [*enumerate(pixels for pixels, _ in self._with_attached), *related]
+
+    @cached_property
+    def record(self) -> dict[str, Any]:
+        """The `batch.json` or `stage.json` in the batch's folder."""
+        if self.draft is None or (folder := self.draft.folder) is None:
+            return {}
+        for name in (BATCH_FILE, STAGE_FILE):
+            with suppress(ExplainedError, ClientError, OSError, ValueError):
+                if isinstance(content := parse_json(read_produced_file(folder, name, FILE_BYTES_MAX)), dict):
+                    return content
+        return {}
+
+    @cached_property
+    def own_verdict(self) -> GeneratorVerdict:
+        """What the batch's own records say about its generator."""
+        stages = () if self.draft is None else self.draft.stages
+        if any({"candidates", "checkpoint_sha256"} & dict(stage.details).keys() for stage in stages):
+            return GeneratorVerdict.of(self.record.get(VERDICT_FIELD), stages)
+        return GeneratorVerdict()
 
     @cached_property
     def verdict(self) -> GeneratorVerdict:
-        """What the batch's own records, and those of the folders that its images are in, say about their generators."""
-        return GeneratorVerdict.of_all([self._own_verdict(), self.content.verdict])
-
-    def _own_verdict(self) -> GeneratorVerdict:
-        draft, saved = self.draft, None
-        is_made_here = any(
-            {"candidates", "checkpoint_sha256"} & dict(stage.details).keys() for stage in draft.stages
-        )
-        if not is_made_here:
-            return GeneratorVerdict()
-        for name in (BATCH_FILE, STAGE_FILE):
-            with suppress(ExplainedError, ClientError, OSError, ValueError):
-                content = draft.folder and parse_json(read_produced_file(draft.folder, name, FILE_BYTES_MAX))
-                if isinstance(content, dict):
-                    saved = content.get(VERDICT_FIELD)
-                    break
-        return GeneratorVerdict.of(saved, draft.stages)
+        """That verdict, with those of the folders that the images are in."""
+        return GeneratorVerdict.of_all([self.own_verdict, self.content.verdict])
 
     @cached_property
     def earlier(self) -> list[tuple[OutboxBatch, Draft]]:
-        """Every readable batch of this data directory, including archived ones and those of marking clients."""
-        found = []
-        for batch in self._saved_batches():
-            with suppress(CheckFailedError, OSError):
-                found.append((batch, batch.draft()))
-        return found
-
-    def _saved_batches(self) -> Iterator[OutboxBatch]:
-        for outbox in self.outboxes:
-            yield from with_archived(outbox) if self.reads_archive else outbox.batches()
-            for groups in outbox.root.glob("*/*/groups"):
-                yield from Outbox(groups.parent).batches()
+        """The data directory's batches that have any of these images, oldest first."""
+        keys = [*(digest for _, digest in self.shown), *([self.draft.manifest_hash] if self.draft else ())]
+        return [found for index in self.indexes for found in index.with_any(keys)]
 
     def is_covered_by(self, batch: OutboxBatch, draft: Draft) -> bool:
         """Return whether an earlier batch has made its images as public as this one would, on the same network."""
         if not batch.is_signed or not self.is_on_network_of(draft):
             return False
-        if draft.publication.openness < self.draft.publication.openness:
+        if draft.publication.openness < self.publication.openness:
             return False
         return not (self.publishes_files and is_kept_back(batch))
 
     def is_on_network_of(self, draft: Draft) -> bool:
-        return self.draft.network in {None, draft.network}
+        return self.network in {None, draft.network}
 
     async def statuses(self, client: NodeApi) -> Sequence[ImageStatus]:
-        """Return what the node knows about each of `pixel_hashes`. It is asked only once."""
+        """Return what the node knows about each of `shown`. It is asked only once."""
         if self._statuses is None:
             # In this order, an erasure that is mined between the two requests is still seen.
             self._waiting = await unconfirmed_erasures(client, self.outboxes[0])
-            self._statuses = await _look_up(client, self.pixel_hashes)
+            self._statuses = await _look_up(client, [digest for _, digest in self.shown])
         return self._statuses
 
     async def erasures(self) -> ErasedImages:
         """Return the images that an earlier erasure covers. The node is asked only once."""
-        client, draft = self.client, self.draft
-        if client is None or not (draft.publication is Publication.PUBLISHED or draft.is_encrypted):
+        client, is_encrypted = self.client, self.draft is not None and self.draft.is_encrypted
+        if client is None or not (self.publication is Publication.PUBLISHED or is_encrypted):
             return ErasedImages()
         if self._erasures is None:
-            found = (await self.statuses(client))[: len(self.records)]
+            found = await self.statuses(client)
             self._erasures = await find_erased(
-                client, draft, self.records, found=found, waiting=self._waiting, describe=self.describe
+                client,
+                self.author,
+                None if is_encrypted else [self._with_attached[at][1] for at, _ in self.shown],
+                found=found,
+                waiting=self._waiting,
+                describe=lambda at: self.name_of(self.shown[at][0]),
             )
         return self._erasures
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.batch.private_content import search_files
 from facechain.client.submitting.batch_parts import registered_records
-from facechain.client.submitting.outbox.store import Draft
 from facechain.consensus.image_records import Records
+from facechain.consensus.withhold_or_erase_requests import Publication
 
 from .candidate import Candidate
 from .checks import pass_gate
@@ -25,36 +25,18 @@ async def check_first_upload(
 ) -> None:
     """Raise DisclosureRefusedError if the files of `batch` at `path` must not become public."""
     records = Records(b"".join([(await registered_records(client, part)).packed for part in batch.parts]))
-    draft = _bare_draft(batch) if batch.saved is None else await in_thread(batch.saved.draft)
+    draft = None if batch.saved is None else replace(await in_thread(batch.saved.draft), path=str(path))
     candidate = Candidate(
         client=client,
         outboxes=[outbox],
-        draft=replace(draft, path=str(path), with_objects=True, disclose=draft.disclose | request.disclose),
-        records=records,
-        content=await in_thread(search_files, path, set(batch.images), batch.hashes),
+        author=batch.author,
+        network=draft.network if draft else None,
+        publication=Publication.PUBLISHED,
+        uploads=True,
+        disclose=request.disclose.union(draft.disclose if draft else ()),
+        images=list(zip(records.pixel_hashes(), records.file_hashes(), strict=True)),
         describe=lambda at: f"image {at + 1} of {path}",
+        content=await in_thread(search_files, path, set(batch.images), batch.hashes),
+        draft=draft,
     )
     await pass_gate(candidate)
-
-
-def _bare_draft(batch: CopiedBatch) -> Draft:
-    """Describe a published batch that was submitted from another data directory."""
-    return Draft(
-        author=batch.author,
-        network=None,
-        key="",
-        path="",
-        width=0,
-        height=0,
-        public=True,
-        seed=None,
-        seed_commitment=None,
-        micro_batch=0,
-        manifest_hash=batch.group,
-        stages=(),
-        model=None,
-        clustering=None,
-        filter=None,
-        wait=0,
-        with_objects=True,
-    )

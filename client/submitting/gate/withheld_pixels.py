@@ -1,8 +1,8 @@
-"""The gate's check that images which were submitted as unpublished, private or encrypted become no more public.
+"""Finds the images that were submitted as unpublished, private or encrypted, and would now become more public.
 
-The images may come from any path, so their pixel hashes are compared: with every batch and marked image in the data
-directory, and with the node's registrations by the signing key and its predecessors. This guards against the author's own
-mistakes, so the node's answers are not verified.
+The images may come from any path, so their pixel hashes are compared, and those of what they show or are copies of:
+with the data directory's batches and marked images, and with the node's registrations by the signing key and its
+predecessors. This guards against the author's own mistakes, so the node's answers are not verified.
 """
 
 from collections import defaultdict
@@ -14,14 +14,13 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.marking_queues import queued_levels
 from facechain.client.submitting.outbox.store import BatchBusyError, shared_outbox
 from facechain.client.submitting.publication import publication_of
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
-from facechain.media.disclosure import Disclosure
-from facechain.media.files.image_finder import join_names
-
-from .refusal import Refusal
+from facechain.media.disclosure import Disclosure, Refusal
+from facechain.media.privacy.rules import Facts, Finding
 
 if TYPE_CHECKING:
     from facechain.client.base.listing_responses import ImageStatus
@@ -36,9 +35,9 @@ _OPTIONS: Final = {"encrypted": "--encrypt", "private": "--private", "unpublishe
 _LEVELS: Final = {FileState.PRIVATE: Publication.PRIVATE, FileState.UNPUBLISHED: Publication.UNPUBLISHED}
 
 
-async def check_withheld(batch: Candidate) -> Refusal | None:
-    if batch.draft.publication is Publication.PRIVATE or batch.has_new_images:
-        return None
+async def in_withheld(batch: Candidate) -> Facts:
+    if batch.publication is Publication.PRIVATE:
+        return Facts(found={})
     withheld, public = await in_thread(_in_outbox, batch)
     if batch.client is not None:
         try:
@@ -46,33 +45,38 @@ async def check_withheld(batch: Candidate) -> Refusal | None:
         except ClientError:
             if withheld.keys() <= public:
                 raise
-    if not (found := withheld.keys() - public):
-        return None
-    names = [batch.name_of(at) for at, digest in enumerate(batch.pixel_hashes) if digest in found]
-    was = min(withheld[digest] for digest in found)  # the strictest is also the first in the alphabet
-    reason = f"these images were submitted as {was}, and would become more public: {join_names(names)}"
-    if batch.draft.file_list is not None or batch.draft.published_model is not None:
-        return Refusal(reason=reason, safer_step="leave those images out")
-    return Refusal(reason=reason, safer_option=_OPTIONS[was])
+    found = {
+        at: withheld[digest]
+        for at, digest in batch.shown
+        if digest in withheld and public.isdisjoint((digest, batch.shown[at][1]))
+    }
+    if not found:
+        return Facts(found={})
+    was = min(found.values())  # the strictest is also the first in the alphabet
+    are_copies = any(batch.shown[at][1] not in withheld for at in found)
+    cause = f". They{', or the images that they show,' if are_copies else ''} were submitted as {was}"
+    detail = Refusal(reason=cause, safer_option=_OPTIONS[was])
+    return Facts(
+        found={Finding.WITHHELD: list(map(batch.name_of, found))}, details={Finding.WITHHELD: detail}
+    )
 
 
 def _in_outbox(batch: Candidate) -> tuple[dict[bytes, str], set[bytes]]:
     """Return how this data directory has withheld the batch's images, and which of them it has published since."""
     withheld, public = dict[bytes, str](), set[bytes]()
-    level = batch.draft.publication.openness
-    stricter = [(saved, draft) for saved, draft in batch.earlier if draft.publication.openness < level]
-    pixels = frozenset(batch.pixel_hashes)
-    for saved, draft in stricter:
-        with suppress(CheckFailedError, OSError):
-            was = "encrypted" if draft.is_encrypted else draft.publication.value
-            for digest in pixels.intersection(saved.records().pixel_hashes()):
-                withheld[digest] = min(was, withheld.get(digest, was))
+    level, pixels = batch.publication.openness, frozenset(digest for _, digest in batch.shown)
     for outbox in batch.outboxes:
-        for digest, queued in queued_levels(shared_outbox(outbox.root), batch.pixel_hashes):
+        for digest, queued in queued_levels(shared_outbox(outbox.root), list(pixels)):
             if queued.openness < level:
                 withheld[digest] = min(queued.value, withheld.get(digest, queued.value))
             else:
                 public.add(digest)
+    for saved, draft in batch.earlier:
+        with suppress(CheckFailedError, OSError):
+            if draft.publication.openness < level:
+                was = "encrypted" if draft.is_encrypted else draft.publication.value
+                for digest in pixels.intersection(saved.records().pixel_hashes()):
+                    withheld[digest] = min(was, withheld.get(digest, was))
     for saved, draft in batch.earlier if withheld else ():
         with suppress(CheckFailedError, OSError):
             if batch.is_covered_by(saved, draft) and saved.batch_id() is not None:
@@ -98,7 +102,7 @@ class _NodeSearch:
 
     async def run(self) -> None:
         registered = [image for image in await self.batch.statuses(self.client) if image.claims]
-        if registered and (author := self.batch.draft.author):
+        if registered and (author := self.batch.author):
             self._keys = {author, *await predecessors(self.client, author)}
         for image in registered:
             if image.hash in self.public or self._is_settled(image):
@@ -113,7 +117,7 @@ class _NodeSearch:
         level = None if image.file_state is None else _LEVELS.get(image.file_state)
         if level is None:
             return image.claims == 1 and image.file_state is None  # the node has pruned it
-        if level.openness >= self.batch.draft.publication.openness:
+        if level.openness >= self.batch.publication.openness:
             self.public.add(image.hash)
             return True
         if image.file_author in self._keys:
@@ -130,10 +134,10 @@ class _NodeSearch:
             records = await registered_records(self.client, claim.batch)
             for digest in records.pixel_hashes():
                 self._claims_seen[digest] += 1
-            if level.openness >= self.batch.draft.publication.openness:
+            if level.openness >= self.batch.publication.openness:
                 self.public.update(await self._shown(records))
             elif claim.author in self._keys:
-                own = set(self.batch.pixel_hashes).intersection(records.pixel_hashes())
+                own = {digest for _, digest in self.batch.shown}.intersection(records.pixel_hashes())
                 self.withheld.update(dict.fromkeys(own - self.withheld.keys(), level.value))
 
     async def _shown(self, records: Records) -> list[bytes]:
@@ -152,15 +156,13 @@ def replace_more_public_drafts(outbox: Outbox, draft: Draft, records: Records) -
     if draft.publication is Publication.PUBLISHED:
         return
     pixels = set(records.pixel_hashes())
-    for saved in outbox.batches():
+    for saved, earlier in BatchIndex(outbox).with_any(pixels):
         with suppress(CheckFailedError, OSError, BatchBusyError):  # the gate still refuses such a draft
-            if (
-                saved.is_signed
-                or (earlier := saved.draft()).publication.openness <= draft.publication.openness
-            ):
+            is_stricter = draft.publication.openness < earlier.publication.openness
+            if saved.is_signed or earlier.is_from_marking_client or not is_stricter:
                 continue
             theirs = set(saved.records().pixel_hashes())
             if theirs == pixels:
                 saved.drop()
-            elif Disclosure.WITHHELD in earlier.disclose and not theirs.isdisjoint(pixels):
+            elif Disclosure.WITHHELD in earlier.disclose:
                 saved.keep_draft(replace(earlier, disclose=earlier.disclose - {Disclosure.WITHHELD}))

@@ -3,6 +3,7 @@
 A node is asked by the seed's commitment, so it never learns a seed that stays private.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,10 +12,11 @@ from facechain.client.base.errors import CheckFailedError, ClientError, NotFound
 from facechain.client.base.responses import Fields
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import seed_commitment
-from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.secret_files import OwnSecrets
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.privacy.image_index import Fact
 
+from .batch_index import BatchIndex, generation_of
 from .store import Outbox
 
 if TYPE_CHECKING:
@@ -22,14 +24,7 @@ if TYPE_CHECKING:
     from facechain.consensus.image_records import Records
     from facechain.system.data_dir import DataDir
 
-    from .store import Draft
-
 _STAGES_TO_GENERATION: Final = 4
-
-
-def generation_of(draft: Draft) -> dict[str, str]:
-    """Return the details of a batch's generation stage, or none if it has no such stage."""
-    return next((dict(item.details) for item in draft.stages if item.stage_type is StageType.GENERATION), {})
 
 
 def last_index(records: Records) -> int:
@@ -37,33 +32,30 @@ def last_index(records: Records) -> int:
 
 
 def uses_in_outbox(outbox: Outbox, commitment: bytes, network: bytes | None = None) -> list[SeedUse]:
-    """Return a seed's private batches, and the public ones that have reached a node of `network`, or of any."""
-    found = []
-    for batch in outbox.batches():
+    """Return a public use of a seed if it has reached a node of `network`, or of any. Otherwise return its private ones."""
+    index, found = BatchIndex(outbox), []
+    if any(network in {None, other} for other in index.values([commitment], Fact.PUBLIC_SEED)):
+        return [SeedUse.of({}, 0, public=True)]
+    for batch, draft in index.with_any([commitment]):
         with suppress(CheckFailedError, OSError):
-            if commitment.hex().encode() not in (batch.path / "batch.json").read_bytes():
-                continue  # much faster than parsing it
-            draft = batch.draft()
-            generation, is_public = generation_of(draft), draft.publication is Publication.PUBLISHED
-            if is_public:
-                counts = bool(draft.seed and batch.batch_id()) and network in {None, draft.network}
-            else:
-                counts = "checkpoint_sha256" in generation
-            if counts:
-                found.append(SeedUse.of(generation, last_index(batch.records()), public=is_public))
+            found.append(SeedUse.of(generation_of(draft), last_index(batch.records()), public=False))
     return found
 
 
 def own_secrets(data_dir: DataDir) -> OwnSecrets:
     """Return the secrets of a data directory. A seed is one if a private batch there has it, and none has published it."""
+    index, kept = BatchIndex(Outbox.of(data_dir)), {path.stem for path in data_dir.seeds.glob("*.seed")}
 
-    def is_private(seed: bytes) -> bool:
-        if uses := uses_in_outbox(Outbox.of(data_dir), seed_commitment(seed)):
-            return not any(use.public for use in uses)
-        return SeedStore(folder=data_dir.seeds).has(seed)
+    def has_private(seeds: Iterable[bytes]) -> bool:
+        commitments = list(map(seed_commitment, seeds))
+        private = {
+            *index.rows(commitments, Fact.IN_BATCH),
+            *(each for each in commitments if each.hex() in kept),
+        }
+        return bool(private and private - index.rows(private, Fact.PUBLIC_SEED).keys())
 
     tokens = (moved_token(data_dir), moved_token(data_dir, as_admin=True))
-    return OwnSecrets(data_dir.root, is_private, filter(None, tokens))
+    return OwnSecrets(data_dir.root, has_private, filter(None, tokens))
 
 
 def uses_before_producing(data_dir: DataDir, api: str | None, commitment: bytes) -> list[SeedUse]:

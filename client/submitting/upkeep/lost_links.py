@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 from facechain.client.submitting.outbox.store import Outbox, OutboxBatch, drop_command
 from facechain.consensus.base.errors import DecodeError
@@ -131,14 +132,16 @@ async def _saved_from(
     Their batches are no longer marked as final, so that resuming checks them.
     """
     network = (await client.status()).network_id
-    archived = await lost_from_archive(client, outbox, network)
+    signed = await in_thread(BatchIndex(outbox).signed_from, network, key, first)
+    waiting = [batch for batch in signed if batch.path.parent == outbox.root / "groups"]
+    archived = await lost_from_archive(client, outbox, network) if len(waiting) < len(signed) else []
 
     def is_wanted(item: Statement) -> bool:
         return item.author == key and item.sequence >= first and item.has_valid_signature(network)
 
     def read() -> dict[OutboxBatch, list[Statement]]:
         found = []
-        for batch in (*Outbox(outbox.root).batches(), *archived):  # `outbox` may show only a selection
+        for batch in (*waiting, *archived):
             newest = next(_statements(batch, ["part-0000"]), None) or next(_statements(batch), None)
             if newest is not None and is_wanted(newest):
                 found.append((newest.sequence, batch))

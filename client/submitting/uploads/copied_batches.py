@@ -7,7 +7,7 @@ The node's answers are not verified, and need not be. The node is sent only file
 knows, and it accepts only files that an author has signed.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -18,7 +18,7 @@ from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
 from facechain.client.submitting.batch_parts import all_parts, registered_records, stage_details
-from facechain.client.submitting.outbox.archive import with_archived
+from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.publication import publication_of
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile, recorded_files
@@ -126,19 +126,14 @@ class BatchSearch:
             return
         if batch is None:
             return
-        batch.saved = (await in_thread(lambda: self._saved_batches)).get(parts[0].hex())
+        batch.saved = await in_thread(self._saved_batch, parts[0])
         if batch.publication is Publication.PUBLISHED:
             await self._add_attachments(batch)
         self._found[parts[0]] = batch
 
-    @cached_property
-    def _saved_batches(self) -> Mapping[str, OutboxBatch]:
-        """The outbox's batches, by the id of their first part in hex."""
-        saved = {}
-        for batch in with_archived(self._outbox):
-            with suppress(CheckFailedError, OSError, LookupError):  # a damaged or unsent batch
-                saved[(batch.receipt() or {})["batches"][0]] = batch
-        return saved
+    def _saved_batch(self, first_part: bytes) -> OutboxBatch | None:
+        """Return the outbox's newest batch with this first part."""
+        return next((batch for batch, _ in reversed(BatchIndex(self._outbox).with_any([first_part]))), None)
 
     async def _add_attachments(self, batch: CopiedBatch) -> None:
         """Note the files that the batch's stage records, which of them are gone, and what its file list names."""

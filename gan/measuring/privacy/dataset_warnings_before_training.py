@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 
 from facechain.gan.models.config import PrivacyUnit
-from facechain.gan.real_faces.aligned_crops import RESOLUTION_MIN
+from facechain.gan.real_faces.aligned_crops import RESOLUTION_MIN, are_crops
 from facechain.gan.real_faces.datasets import FaceSet, people_of
 from facechain.gan.real_faces.framing_check import ALIGNED, framing_difference
 from facechain.gan.training.train_generator import TrainingRun
@@ -34,7 +34,8 @@ def data_warnings(faces: FaceSet, unit: PrivacyUnit, *, checks_framing: bool = T
     `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects. A run
     that frames the faces itself turns `checks_framing` off.
     """
-    if checks_framing and faces.resolution >= RESOLUTION_MIN and framing_difference([faces.images], ALIGNED):
+    checks_framing = checks_framing and faces.resolution >= RESOLUTION_MIN and not are_crops(faces.path)
+    if checks_framing and framing_difference([faces.images], ALIGNED):
         yield NOT_ALIGNED
     if unit is PrivacyUnit.IMAGE and not all(faces.identities):
         yield UNKNOWN_PEOPLE

@@ -4,7 +4,8 @@ Built-in generators and those of other programs have none that facechain could f
 differential privacy, apart from what its starting weights had learned.
 """
 
-from collections.abc import Collection, Mapping
+import os
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -13,9 +14,11 @@ from facechain.gan.base.json_files import read_document
 from facechain.gan.base.provenance_records import read_stages, training_record
 from facechain.gan.real_faces.data_record import DataRecord, TrainedSet, plain_digest, read_data_record
 from facechain.gan.real_faces.reading_rules import recorded_rules
+from facechain.gan.real_faces.training_files import WEAK_FILE, remember_run
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, has_unknown_start
+from facechain.media.privacy.image_index import Fact, ImageIndex, Row
 from facechain.system.errors import ExplainedError
 
 from .generation import AnyGenerator
@@ -96,6 +99,28 @@ def verdict_on(
         model_reveals_faces=bool(sets) or has_gaps or (record is not None and record.was_reference),
         has_few_faces=_has_few_faces(loaded),
     )
+
+
+def is_weak_for_people(loaded: AnyGenerator) -> bool:
+    """Return whether a generator's private run found that the ε of a person is above the limit."""
+    return (run_folder(loaded.path) / WEAK_FILE).exists()
+
+
+def remember_generator(loaded: AnyGenerator, index: ImageIndex) -> None:
+    """Add to an index what the runs behind a generator know, in case they trained without it."""
+    run = run_folder(loaded.path)
+    if not _is_users_own(loaded) or recorded_rules(run) is None:
+        return
+    for each in dict.fromkeys([run, *(Path(each.run) for each in trained_sets(loaded) if each.run)]):
+        remember_run(each, index)
+    index.add(generator_rows(loaded.digest, run))
+
+
+def generator_rows(digest: bytes, run: Path) -> Iterator[Row]:
+    """Yield the rows by which a copy of a generator's file leads to what its run knows."""
+    yield digest, Fact.RUN, os.fsencode(run.resolve())
+    if (run / WEAK_FILE).exists():
+        yield digest, Fact.WEAK_FOR_PEOPLE, b""
 
 
 def note_own_reference(loaded: AnyGenerator) -> None:

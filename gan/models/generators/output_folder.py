@@ -27,6 +27,7 @@ from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_F
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.limits import ImageRejected
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_encoding import possible_files
@@ -62,7 +63,7 @@ def present_images(out: Path, indices: range) -> list[int]:
     return sorted(found)
 
 
-def kept_image(path: Path, pixels: Pixels) -> bytes | None:
+def kept_image(path: Path, pixels: Pixels, label: OriginLabel | None = None) -> bytes | None:
     """Return the content of an image file that has these pixels, or None if a stopped run wrote only its beginning.
 
     Raises:
@@ -72,7 +73,9 @@ def kept_image(path: Path, pixels: Pixels) -> bytes | None:
     for expected in possible_files(pixels):
         if found == expected:
             return found
-        if is_cut_short(found, expected):
+        if (labelled := label.written_into(expected) if label else expected) == found:
+            return found
+        if is_cut_short(found, expected) or is_cut_short(found, labelled):
             return None
     # Another version of the PNG library may have compressed the same pixels.
     with suppress(ImageRejected):

@@ -16,13 +16,19 @@ from facechain.gan.real_faces.identities import people_remarks
 from facechain.gan.real_faces.ingest_statistics import IngestStatistics
 from facechain.gan.real_faces.list_files import list_files
 from facechain.gan.real_faces.thumbnails import thumbnail
+from facechain.media.dataset.layout import FACE_CHARTS
 from facechain.media.files.file_origin import origin_of_paths, origin_of_source
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, VerdictSearch
 from facechain.media.files.nested_archives import open_container
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label
+from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
+from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
 
 from .clustering import Clustering, ClusteringOptions, cluster_features, feature_rows
 from .face_attributes import FaceFeatures
+from .files import label_sheets
 from .image_features import ClusterBy, FeatureOptions, Features, Rows, open_features
 from .member_sheet import PREVIEW_SIDE
 
@@ -62,16 +68,41 @@ class StoredImages:
             advance(1)
         return np.concatenate(rows)
 
-    def has_real_faces(self, shown: Iterable[int]) -> bool:
-        """Return whether a record, or the label of an image with a number in `shown`, names `facechain crop`."""
+    def remember_charts(self, folder: Path, shown: Iterable[int], index: ImageIndex) -> None:
+        """Give the charts in `folder` what is known about the images with the numbers `shown`.
+
+        If those are real faces, the charts also say so themselves.
+        """
+        hashes, labels = [], set[OriginLabel | None]()
         if self.path.suffix == ARRAY_SUFFIX:
-            return bool(origin_of_paths([self.path]).real_faces)
-        with open_container(self.path) as source:
-            if origin_of_source(source, [self.path, *self._ends()]).real_faces:
-                return True
-        names = {self.faces.names[number] for number in shown}
-        files = (file for file in list_files(self.path, IngestStatistics()) if file.name in names)
-        return any(read_origin_label(file.read()) is OriginLabel.REAL_FACES for file in files)
+            hashes = [[pixel_hash(DecodedImage.from_array(self.faces.images[number]))] for number in shown]
+            origin = origin_of_paths([self.path])
+        else:
+            with open_container(self.path) as source:
+                origin = origin_of_source(source, [self.path, *self._ends()])
+            names = {self.faces.names[number] for number in shown}
+            for data in (
+                file.read() for file in list_files(self.path, IngestStatistics()) if file.name in names
+            ):
+                hashes.append(hashes_of(data))
+                labels.add(read_origin_label(data))
+        known, verdict = index.look_up(hashes).values(), self.verdict() or GeneratorVerdict()
+        is_real = (
+            bool(origin.real_faces)
+            or OriginLabel.REAL_FACES in labels
+            or any(image.is_real for image in known)
+        )
+        if is_real:
+            label_sheets(folder)
+        if OriginLabel.UNFILTERED in labels and not known:
+            verdict = replace(verdict, unfiltered_data=(UNKNOWN_DATA,))
+        charts = [folder / name for name in FACE_CHARTS if (folder / name).exists()]
+        own = [hashes_of(chart.read_bytes())[0] for chart in charts]
+        index.add(
+            *(rows_of(Fact.SHOWS, own, image[0]) for image in hashes),
+            rows_of(Fact.SHEET, own if is_real else ()),
+            unfiltered_rows(own, verdict),
+        )
 
     def verdict(self) -> GeneratorVerdict | None:
         """Return what the records say about the generator of a folder's images. Return None for an archive or an array."""

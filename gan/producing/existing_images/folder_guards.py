@@ -8,8 +8,9 @@ metadata.
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.gan.base.errors import DatasetError
@@ -23,7 +24,12 @@ from facechain.media.files.file_origin import (
     origin_of_paths,
     origin_of_record,
 )
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
+from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.rules import Finding, Findings, with_known
 from facechain.system.errors import ExplainedError
 
 _log: Final = logging.getLogger(__name__)
@@ -48,13 +54,38 @@ def origin_in(root: Path, file: File) -> FileOrigin:
     return origin_of_record(str(root / file.path), read)
 
 
-def is_crop(file: File) -> bool:
-    """Return whether an image's label says that it came from `facechain crop`."""
-    from facechain.media.marks.origin_label import OriginLabel, read_origin_label
+class ExaminedImage(NamedTuple):
+    """What an image's own file says about it."""
 
-    with suppress(ExplainedError, OSError):  # decoding reports a file that cannot be read
-        return not has_only_pixels(data := file.read()) and read_origin_label(data) is OriginLabel.REAL_FACES
-    return False
+    name: str
+    hashes: Sequence[bytes]
+    label: OriginLabel | None
+
+    @classmethod
+    def of(cls, name: str, file: File) -> ExaminedImage:
+        with suppress(ExplainedError, OSError):  # decoding reports a file that cannot be read
+            data = file.read()
+            return cls(name, hashes_of(data), None if has_only_pixels(data) else read_origin_label(data))
+        return cls(name, [b""], None)
+
+
+def judge_images(
+    images: Sequence[ExaminedImage], crop_folders: Sequence[str], verdict: GeneratorVerdict, index: ImageIndex
+) -> tuple[Findings, GeneratorVerdict]:
+    """Add what the labels and the index say to what the records do. Return the real faces, and the verdict.
+
+    Unfiltered faces are not among the findings, because the new batch may filter them.
+    """
+    known = index.look_up([image.hashes for image in images])
+    crops = crop_folders or [image.name for image in images if image.label is OriginLabel.REAL_FACES]
+    found = with_known({Finding.CROPS: crops}, ((images[at].name, known[at]) for at in known))
+    lacking = set(verdict.unfiltered_data).union(*(image.unfiltered_data for image in known.values()))
+    is_unexplained = any(
+        image.label is OriginLabel.UNFILTERED and at not in known for at, image in enumerate(images)
+    )
+    if is_unexplained and not verdict.unfiltered_data:
+        lacking.add(UNKNOWN_DATA)
+    return {**found, Finding.UNFILTERED: ()}, replace(verdict, unfiltered_data=tuple(sorted(lacking)))
 
 
 def check_origin(root: Path, names: Sequence[str], inside: Sequence[FileOrigin]) -> FileOrigin:
@@ -88,7 +119,6 @@ def check_stated_origin(name: str, data: bytes) -> None:
         return
     from facechain.media.marks.manifest_builder import CONTENT
     from facechain.media.marks.manifest_parser import read_registrations
-    from facechain.media.marks.origin_label import read_origin_label
     from facechain.media.marks.source_type_writer import choose_source, is_composite_type
 
     label = read_origin_label(data)

@@ -33,8 +33,10 @@ from facechain.media.dataset.layout import (
 from facechain.media.dataset.table import CLUSTER
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.pixels.open_image import to_rgb
+from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.rules import Finding, Findings
 
-from .folder_guards import check_origin, check_stated_origin, is_crop, origin_in
+from .folder_guards import ExaminedImage, check_origin, check_stated_origin, judge_images, origin_in
 from .folder_labels import FolderLabels
 from .folder_terms import combined_terms, terms_in, verdict_in
 
@@ -58,19 +60,27 @@ class ImageFolder:
     """How the release filter decides who is in each of its reference faces."""
     labels: FolderLabels = field(default_factory=FolderLabels)
     file_sizes: tuple[int, ...] = ()
-    real_faces: tuple[str, ...] = ()
-    """The folders with real faces from `facechain crop` that images come from."""
+    pixel_hashes: tuple[bytes, ...] = field(default=(), compare=False, repr=False)
+    found: Findings = field(default_factory=dict, compare=False)
+    """The real faces and the sheets of them that are among the images."""
     verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
     """What facechain recorded against publishing these images, if it generated them."""
     unusable_table: DatasetError | None = field(default=None, compare=False)
     """Why a table's labels are not among `labels`, if there is such a table."""
+
+    @property
+    def real_faces(self) -> tuple[str, ...]:
+        """The images that are real faces, or the folders that they come from."""
+        return (*self.found.get(Finding.CROPS, ()), *self.found.get(Finding.REAL_FACES, ()))
 
     def listing_digest(self) -> str:
         """Return a hash of the images' names, file sizes and labels, by which a later run notices a change."""
         return hashlib.sha256(ascii((self.names, self.file_sizes, self.labels)).encode()).hexdigest()
 
 
-def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> ImageFolder:
+def open_image_folder(
+    path: Path, *, folders_are_people: bool | None = None, index: ImageIndex | None = None
+) -> ImageFolder:
     """List the images of a folder or zip archive, and read their labels and terms.
 
     Of a batch folder, only the faces count, and not the charts. If no table names the people, `folders_are_people`
@@ -88,7 +98,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     verdicts, search = [], VerdictSearch()
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
-    origins, crops, on_disk = [], [], []
+    origins, on_disk, examined = [], [], []
     for file in list_files(path, statistics):
         if _is_image(file):
             size = size or decode_image(file.path, file.read(), None).shape
@@ -96,8 +106,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
             on_disk.append(file.name)
             file_sizes.append(file.size_bytes)
             verdicts.append(search.of_image(path, file.name))
-            if is_crop(file):
-                crops.append(str(path / file.path))
+            examined.append(ExaminedImage.of(str(path / file.path), file))
         elif not tables.take(file):
             origins.append(origin_in(path, file))
             terms.append(terms_in(file))
@@ -105,7 +114,10 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
             statistics.leave_file(file.path)
     if size is None:
         raise DatasetError(f"{path} contains no images", advice="specify a folder or a zip archive of faces")
-    origin = check_origin(path, on_disk, origins)
+    crop_folders = check_origin(path, on_disk, origins).real_faces
+    found, verdict = judge_images(
+        examined, crop_folders, GeneratorVerdict.of_all(verdicts), index or ImageIndex.usual()
+    )
     columns = tables.columns(names)
     if BATCH_FILE in above:
         columns.pop(CLUSTER, None)
@@ -119,8 +131,9 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         width=size[1],
         height=size[0],
         statistics=statistics,
-        real_faces=origin.real_faces or tuple(crops),
-        verdict=GeneratorVerdict.of_all(verdicts),
+        pixel_hashes=tuple(image.hashes[0] for image in examined),
+        found=found,
+        verdict=verdict,
         terms=combined_terms([*terms, *_terms_behind_links(path, on_disk)]),
         labels=labels,
         unusable_table=tables.unusable(names, has_labels=bool(columns), has_people=bool(labels.people)),

@@ -20,7 +20,7 @@ from facechain.gan.models.recognition.face_reader import FaceReader, sample_imag
 from facechain.gan.models.recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecognizer
 from facechain.gan.models.recognition.real_people import Progress
 from facechain.gan.real_faces.data_record import TrainedSet
-from facechain.gan.real_faces.datasets import FaceSet, open_dataset, split_by_identity
+from facechain.gan.real_faces.datasets import FaceSet, open_dataset, remember_real, split_by_identity
 from facechain.gan.real_faces.face_framing import SquareCrop, framed_like_celeba_32
 from facechain.gan.real_faces.framing_check import sample_by_hash, sample_of
 from facechain.gan.real_faces.identities import PeopleRule, PeopleSource
@@ -28,6 +28,7 @@ from facechain.gan.real_faces.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.real_faces.thumbnails import THUMBNAIL_SIDE
 from facechain.gan.real_faces.training_files import Coverage, count_trained_on, coverage_of, holds_all_of
 from facechain.media.faces.detection import yunet
+from facechain.media.privacy.image_index import ImageIndex
 
 from .combined_filter import CombinedFilter
 from .near_copy_filter import NearCopyFilter
@@ -126,6 +127,8 @@ class ReferenceFaces:
     """Whether the faces were found through the generator's run, and not named by the user."""
     private_run: Path | None = field(default=None, compare=False)
     """The folder of a run with differential privacy, whose training images must not be among the faces."""
+    index: ImageIndex | None = field(default=None, compare=False)
+    """The index that is to remember the faces as real. A worker on another machine has none."""
 
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
@@ -171,6 +174,7 @@ class ReferenceFaces:
             resolution=reference_resolution(self.resolution, self.kind),
             progress=on_image,
             rules=self.rules,
+            as_real=self.index is not None,
         )
         views = self._views(faces)
         release_filter = self._calibrated(views[0])
@@ -211,7 +215,11 @@ class ReferenceFaces:
             raise FilterError("no recogniser was specified")
         reader = self.recognition.open_reader(is_for_portraits=self.is_for_portraits)
         faces = open_dataset(
-            self.path, resolution=min(self.resolution, THUMBNAIL_SIDE), progress=on_image, rules=self.rules
+            self.path,
+            resolution=min(self.resolution, THUMBNAIL_SIDE),
+            progress=on_image,
+            rules=self.rules,
+            as_real=self.index is not None,
         )
         split, rate = (
             calibration_split(faces, holdout_share=self.holdout_share, people=self.people),
@@ -236,6 +244,8 @@ class ReferenceFaces:
     def _note_reference(
         self, release_filter: ReferenceFilter | RecognizerFilter, faces: FaceSet, views: list[FaceSet]
     ) -> None:
+        if self.index is not None:
+            remember_real(faces, self.index)
         if self.private_run is not None and count_trained_on(faces, self.private_run):
             raise FilterError(
                 f"the data of an earlier run, {self.path}, now includes images of this private run. Filtering against "
@@ -278,7 +288,7 @@ class ReferenceFaces:
         saved: dict[str, Any] = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
         for name in ("training_run", "is_fine_tuned", "trained_sets", "is_default", "private_run"):
             del saved[name]  # no decision of a worker or a stopped run depends on them
-        del saved["start_digests"], saved["also"], saved["is_inherited"]
+        del saved["start_digests"], saved["also"], saved["is_inherited"], saved["index"]
         if self.also or self.is_inherited:
             saved |= {"also": [each.to_json() for each in self.also], "is_inherited": self.is_inherited}
         if saved.pop("rules") is not ReadingRules.FIRST:

@@ -12,7 +12,7 @@ import io
 import re
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
@@ -32,18 +32,25 @@ from facechain.gan.real_faces.ingest_statistics import IngestStatistics
 from facechain.gan.real_faces.list_files import File, list_files
 from facechain.gan.real_faces.person_folders import check_folders_are_people
 from facechain.gan.real_faces.reading_rules import LATEST_RULES
+from facechain.gan.real_faces.remembered_faces import says_generated
 from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.anonymize_folder import RefusedFile
 from facechain.media.anonymization.strip_metadata import read_bare
 from facechain.media.errors import TargetExistsError
 from facechain.media.faces.detection import FaceSearch
-from facechain.media.files.image_finder import FoundImage
+from facechain.media.files.image_finder import FoundImage, join_names
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.limits import ImageRejected
+from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
+from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
 from facechain.system.errors import ExplainedError
+from facechain.system.files.atomic_write import write_file
+from facechain.system.files.synced import make_folders
 
 from .duplicate_faces import Fingerprint, KnownFaces, hash_of, is_unchanged
 from .face_crops import CropOptions, DropReason, crop_faces
+from .missing_photographs import SET_ASIDE, Answer, CropSources, MissingPhotographsError
 from .output_folder import GROUP, SINGLE, CropFolder, PhotographEntry, StoredCrop
 
 _ODD_CHARACTERS = re.compile(r"[\x00-\x1f\u00a0\ufeff\ud800-\udfff;]")
@@ -66,6 +73,8 @@ class CropReport:
     warnings: tuple[str, ...]
     statistics: IngestStatistics
     contact_sheet: Path
+    unanswered: MissingPhotographsError | None = None
+    """The error to raise if some crops have lost their photographs, and nobody has said what to do with them."""
 
 
 def crop_photographs(
@@ -76,10 +85,14 @@ def crop_photographs(
     *,
     folders_are_people: bool = False,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
+    ask: Callable[[MissingPhotographsError], Answer | None] = lambda _: None,
+    arguments: Sequence[str] = (),
 ) -> CropReport:
     """Write the aligned faces of the photographs in `photos` to the folder `out`. One failure does not stop the rest.
 
-    A photograph that an earlier call has finished is skipped, so an interrupted call can be repeated.
+    A photograph that an earlier call has finished is skipped, so an interrupted call can be repeated. If the
+    photographs of some crops are gone, `ask` says what to do. `arguments` are the options of the command that makes
+    this call, with which `train` can print it.
 
     Raises:
         DatasetError: `photos` has no image, or its folders are declared to be people but do not seem to be.
@@ -96,7 +109,13 @@ def crop_photographs(
     }
     folder, failed, is_cropped = CropFolder(out, options), [], {}
     with folder.opened():
-        cropper = _Cropper(folder, detector, options)
+        record, index = CropSources.read(out), ImageIndex.usual()
+        record.sources = [
+            *(each for each in record.sources if each != str(photos.resolve())),
+            str(photos.resolve()),
+        ]
+        record.options, unanswered = list(arguments), None
+        cropper = _Cropper(folder, detector, options, record, index)
         try:
             for number, file in enumerate(_photographs_to_take(photos, out, cropper), 1):
                 on_progress("crop", min(number, len(listed)), len(listed))
@@ -106,6 +125,11 @@ def crop_photographs(
                     failed.append(
                         RefusedFile(source=str(photos / file.path), error=error.with_traceback(None))
                     )
+            if waiting := record.settle(out, None, index):
+                unanswered = MissingPhotographsError.of(waiting, record.command(out))
+                if (answer := ask(unanswered)) is not None:
+                    unanswered = None
+                    record.settle(out, answer, index)
         finally:
             # A label is about the file as it is now, which may not be the file that an earlier run cropped.
             current = {name: who for name, who in labelled.items() if name in cropper.checked}
@@ -118,7 +142,8 @@ def crop_photographs(
         people=people,
         dropped=Counter(reason for entry in entries for reason in entry.dropped),
         failed=tuple(failed),
-        warnings=tuple(_warnings(folder, listed, people, cropper.made_again)),
+        warnings=tuple(_warnings(folder, listed, cropper.set_aside)),
+        unanswered=unanswered,
         statistics=listed.census,
         contact_sheet=out / SHEET_FILE,
     )
@@ -127,13 +152,21 @@ def crop_photographs(
 class _Cropper:
     """Cuts the faces out of photographs and saves them, except for duplicates of earlier faces."""
 
-    def __init__(self, folder: CropFolder, detector: FaceSearch, options: CropOptions) -> None:
+    def __init__(
+        self,
+        folder: CropFolder,
+        detector: FaceSearch,
+        options: CropOptions,
+        record: CropSources,
+        index: ImageIndex,
+    ) -> None:
         self._folder, self._detector, self._options = folder, detector, options
+        self._record, self._index = record, index
         self._index_faces()
         self.checked: set[str] = set()
         """The photographs whose entry is known to describe their present file."""
-        self.made_again: list[str] = []
-        """The new crops that show the same face as a deleted one."""
+        self.set_aside: list[str] = []
+        """The new crops that may show the same face as one that the user has deleted."""
 
     def take(self, file: File) -> bool:
         """Crop the faces of one photograph and log it as finished. Return False if an earlier run already cropped it."""
@@ -143,7 +176,7 @@ class _Cropper:
         earlier = self._folder.entries.get(file.path)
         is_new = earlier is None or earlier.sha256 != digest
         if is_new:
-            is_new = self._update(file.path, read_bare(data).rgb, digest)
+            is_new = self._update(file.path, read_bare(data).rgb, digest, is_real=not says_generated(data))
         self.checked.add(file.path)
         return is_new
 
@@ -151,7 +184,7 @@ class _Cropper:
         """Return the photographs that were skipped as copies of a photograph which then turned out to have changed."""
         return {path for path in self.checked if not self._folder.entries[path].sha256}
 
-    def _update(self, path: str, photograph: Pixels, digest: str) -> bool:
+    def _update(self, path: str, photograph: Pixels, digest: str, *, is_real: bool) -> bool:
         """Log a new or changed file. Return False if only its metadata has changed, so that nothing was cropped."""
         kept: tuple[StoredCrop, ...] = ()
         if (earlier := self._folder.entries.get(path)) is not None:
@@ -163,7 +196,7 @@ class _Cropper:
             else:
                 kept = earlier.crops
         try:
-            self._folder.add(self._crop(path, photograph, digest, kept))
+            self._folder.add(self._crop(path, photograph, digest, kept, is_real=is_real))
         except TargetExistsError:
             self._index_faces()
             raise
@@ -171,28 +204,40 @@ class _Cropper:
 
     def _index_faces(self) -> None:
         self._known = _indexed(crop for entry in self._folder.entries.values() for crop in entry.crops)
-        self._retired = _indexed(self._folder.retired)
+        self._retired, asked = _indexed(self._folder.retired), set(self._record.in_the_way)
+        unwanted = {
+            crop: path for crop, path in self._folder.retired.items() if crop.fingerprint.face not in asked
+        }
+        self._unwanted, self._with_unwanted = _indexed(unwanted), set(unwanted.values())
 
     def _forget(self, earlier: PhotographEntry) -> None:
-        for crop in earlier.crops:
-            if self._folder.has(crop.name):
-                raise TargetExistsError(
-                    f"{self._folder.path / crop.name} was cropped from a different photograph with the same name",
-                    advice="delete that crop, rename the photograph, or choose another --out",
-                )
+        if present := [crop for crop in earlier.crops if self._folder.has(crop.name)]:
+            self._record.in_the_way = sorted(
+                {*self._record.in_the_way, *(crop.fingerprint.face for crop in present)}
+            )
+            self._record.save(self._folder.path)
+            raise TargetExistsError(
+                f"{join_names([str(self._folder.path / crop.name) for crop in present])} came from a different "
+                "photograph with the same name",
+                advice="delete those crops, rename the photograph, or choose another --out",
+            )
         # This is logged first, so that no line refers to the old crops once their names are used again.
         self._folder.add(replace(earlier, sha256="", crops=(), dropped=(), originals=()))
         if earlier.crops:
             self._index_faces()
 
     def _crop(
-        self, path: str, photograph: Pixels, digest: str, kept: tuple[StoredCrop, ...]
+        self, path: str, photograph: Pixels, digest: str, kept: tuple[StoredCrop, ...], *, is_real: bool
     ) -> PhotographEntry:
         """Save the faces that have no crop yet. `kept` are the crops that this photograph has already."""
         faces = crop_faces(photograph, self._detector, self._options)
         photograph_hash = hash_of(photograph) if faces.crops else ""
         stem = f"{GROUP if faces.is_group else SINGLE}/{_ODD_CHARACTERS.sub('_', unicodedata.normalize('NFC', path))}"
         crops, originals = list(kept), []
+        if faces.crops and is_real:
+            images = (photograph, *(crop.pixels for crop in faces.crops))
+            keys = [bytes.fromhex(digest), *(pixel_hash(DecodedImage.from_array(image)) for image in images)]
+            self._index.add(rows_of(Fact.REAL, keys))
         for number, crop in enumerate(faces.crops, 1):
             fingerprint = Fingerprint.of(photograph, photograph_hash, crop.placement)
             if (original := self._known.find(photograph, fingerprint)) is not None:
@@ -200,9 +245,8 @@ class _Cropper:
                     originals.append(original)
                 continue
             deleted = self._retired.find(photograph, fingerprint)
-            name = self._write(path, f"{stem}-{number}.png", crop.pixels, same_face_as=deleted)
-            if deleted is not None:
-                self.made_again.append(name)
+            name, is_wanted = f"{stem}-{number}.png", self._is_wanted(path, photograph, fingerprint)
+            name = self._write(path, name, crop.pixels, same_face_as=deleted, is_wanted=is_wanted)
             self._known.add(name, fingerprint)
             crops.append(StoredCrop(name=name, fingerprint=fingerprint, is_padded=crop.is_padded))
         return PhotographEntry(
@@ -214,7 +258,18 @@ class _Cropper:
             originals=tuple(originals),
         )
 
-    def _write(self, path: str, name: str, pixels: Pixels, *, same_face_as: str | None) -> str:
+    def _is_wanted(self, path: str, photograph: Pixels, face: Fingerprint) -> bool:
+        """Return False for a face that may be one whose crop the user deleted without being asked to.
+
+        A trimmed photograph gives its faces other hashes, so any face in it that is not recognised may be that one.
+        """
+        if self._unwanted.find(photograph, face) is not None:
+            return False
+        return path not in self._with_unwanted or self._retired.find(photograph, face) is not None
+
+    def _write(
+        self, path: str, name: str, pixels: Pixels, *, same_face_as: str | None, is_wanted: bool
+    ) -> str:
         """Save a face from the photograph `path` as a PNG file, and return the file's name in the output folder.
 
         An identical file, left by an interrupted run, is accepted instead of being written again. If a deleted
@@ -229,7 +284,11 @@ class _Cropper:
             old.name == image.output_name for old in self._folder.retired
         ):
             self._folder.drop_label(image.output_name)
-        if not self._folder.create(image, data):
+        if not (is_wanted or self._folder.has(image.output_name)):
+            make_folders((aside := self._folder.path / SET_ASIDE / image.output_name).parent)
+            write_file(aside, data)
+            self.set_aside.append(str(aside))
+        elif not self._folder.create(image, data):
             self._folder.read_existing(image, lambda existing: existing in {data, bare})
         return image.output_name
 
@@ -313,14 +372,12 @@ def _carried_over(entries: Mapping[str, PhotographEntry], labelled: Mapping[str,
     return {name: next(iter(names[name].values())) if len(names[name]) == 1 else "" for name in crops}
 
 
-def _warnings(
-    folder: CropFolder, listed: FaceSet, people: Mapping[str, str], made_again: list[str]
-) -> Iterator[str]:
-    crops, names = folder.crops(), set(listed.names)
-    if made_again:
+def _warnings(folder: CropFolder, listed: FaceSet, set_aside: list[str]) -> Iterator[str]:
+    crops = folder.crops()
+    if set_aside:
         yield (
-            "some crops that you had deleted were created again because their source photograph has changed: "
-            f"{', '.join(made_again)}. Check their names, or delete them again if they must not be used for training"
+            "these new crops were set aside, because their photograph has changed and they may show a face that you "
+            f"had deleted: {join_names(set_aside)}. Move any that you want out of {SET_ASIDE}, under the same path"
         )
     if listed.people_source is PeopleSource.GUESS and any(listed.identities):
         yield (
@@ -332,15 +389,4 @@ def _warnings(
             f"in {padded:,} of {len(crops):,} crops, more than a quarter of the area lies outside the "
             "photograph and is filled with a blur, which a generator will imitate. If possible, use "
             "photographs that show the whole head"
-        )
-    gone = [entry for entry in folder.entries.values() if entry.photograph not in names]
-    copied = {
-        name for entry in folder.entries.values() if entry.photograph in names for name in entry.originals
-    }
-    if orphans := sorted(
-        {crop.name for entry in gone for crop in entry.crops if crop.name in people} - copied
-    ):
-        yield (
-            f"the source photographs for {len(orphans):,} of the crops, such as {orphans[0]}, are not in "
-            f"{listed.source}. Delete these crops if they must not be used for training"
         )

@@ -4,6 +4,7 @@ DIR/single/PHOTOGRAPH-1.png   the face of a photograph that shows one face
 DIR/group/PHOTOGRAPH-N.png    the faces of a photograph that shows several
 DIR/labels.csv                who is in each crop
 DIR/contact-sheet.html        all crops, for a person to check
+DIR/.sources.json, DIR/.set-aside/   see `missing_photographs`
 DIR/crops.jsonl               the options, and one line for each finished photograph
 
 A photograph gets its line after its crops are written. A stopped run therefore continues with the first
@@ -83,7 +84,14 @@ class PhotographEntry:
     def from_json(cls, fields: dict[str, Any]) -> PhotographEntry:
         """Build an entry from a parsed line. Raise KeyError or TypeError if the line is not an entry."""
         crops = tuple(
-            StoredCrop(**crop | {"fingerprint": Fingerprint(**crop["fingerprint"])})
+            StoredCrop(
+                **crop
+                | {
+                    "fingerprint": Fingerprint(
+                        **crop["fingerprint"] | {"place": tuple(crop["fingerprint"]["place"])}
+                    )
+                }
+            )
             for crop in fields["crops"]
         )
         values: dict[str, Any] = fields | {"crops": crops}
@@ -98,8 +106,8 @@ class CropFolder(ResultFolder):
         self._header = {"format": FORMAT, **asdict(options)}
         self.entries: dict[str, PhotographEntry] = {}
         """The photographs whose faces have been cropped, keyed by their path in the source folder or archive."""
-        self.retired: list[StoredCrop] = []
-        """The deleted crops of photographs that have changed since. Their names may now belong to other faces."""
+        self.retired: dict[StoredCrop, str] = {}
+        """The deleted crops of photographs that have changed since, with those photographs. Their names may now belong to other faces."""
 
     @contextmanager
     def opened(self) -> Iterator[None]:
@@ -130,7 +138,7 @@ class CropFolder(ResultFolder):
         """Make `entry` the current one of its photograph. Copies that relied on a crop which it lacks become unfinished."""
         earlier = self.entries.get(entry.photograph)
         retired = [crop for crop in earlier.crops if crop not in entry.crops] if earlier else []
-        self.retired += retired
+        self.retired |= dict.fromkeys(retired, entry.photograph)
         if names := {crop.name for crop in retired}:
             for copy in [copy for copy in self.entries.values() if not names.isdisjoint(copy.originals)]:
                 originals = tuple(name for name in copy.originals if name not in names)
@@ -168,7 +176,7 @@ class CropFolder(ResultFolder):
         named = {row["file"]: "" if is_placeholder(row["identity"]) else row["identity"] for row in rows}
         for name, who in named.items():
             sections["With a name" if who else "Without a name"].append(figure(name, None, remark=who))
-        write_file(self.path / SHEET_FILE, sheet_page(_INSTRUCTIONS, sections))
+        write_file(self.path / SHEET_FILE, sheet_page(_INSTRUCTIONS, sections, hides_deleted=True))
         return named
 
     def _label_rows(self) -> dict[str, dict[str, str]]:
@@ -212,7 +220,7 @@ class CropFolder(ResultFolder):
                         f"{self.path} contains crops that were made with different options ({earlier})",
                         advice="use the same options, or choose another --out",
                     )
-                self.entries, self.retired = {}, []
+                self.entries, self.retired = {}, {}
                 for fields in entries:
                     self._remember(PhotographEntry.from_json(fields))
             except (ValueError, KeyError, TypeError) as error:

@@ -6,6 +6,7 @@ RUN/operator-only/portrait-labels.npz    the chosen photographs' names and label
 
 import hashlib
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -75,7 +76,7 @@ class PortraitRun(TrainingRun):
 
     def __init__(self, folder: Path, *, faces: FaceSet, labels: PortraitLabels, **options: Any) -> None:
         self._labels = labels
-        super().__init__(folder, faces=labels.portraits(faces), **options)
+        super().__init__(folder, faces=replace(labels.portraits(faces), real_keys=faces.real_keys), **options)
         if self.group.leads:
             labels.save(folder)
 

@@ -22,10 +22,11 @@ from facechain.media.metadata.blocks import MetadataBlock, MetadataKind, find_bl
 from facechain.media.metadata.exif import exif_texts, states_position
 from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.other_previews import has_other_preview
+from facechain.media.privacy.rules import Finding
 
 from .generator_labels import EXIF_FIELDS_MAX, is_prompt_field, read_labels
 
-PROMPTS: Final = "prompts or workflows"
+PROMPTS: Final[str] = Finding.PROMPTS
 POSITIONS: Final = "positions"
 CAMERAS: Final = "a camera's owner or serial number"
 CONTACTS: Final = "contact details"

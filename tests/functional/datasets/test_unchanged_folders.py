@@ -52,8 +52,8 @@ def test_another_batch_than_the_links_is_named_first_or_fails(link, capsys, data
     output(capsys, "fetch", other, "--out", "copy")
     caution = f"copy is not the linked batch {read_link(link).batch.hex()[:12]}"
     for command in ("verify", "audit"):
-        text = said(capsys, command, "copy", "--trust-network", link)
-        assert text.startswith(f"Caution: {caution}")
+        text = said(capsys, command, "copy", "--trust-network", link, code=2 if is_version else 0)
+        assert text.startswith(f"{'error' if is_version else 'Caution'}: {caution}")
         assert ("as version 2" in text) == is_version
         assert is_version or f"registered by key {PRODUCER.public.hex()}" in text
         assert "Caution" not in said(capsys, command, "set", "--trust-network", link)
@@ -62,6 +62,18 @@ def test_another_batch_than_the_links_is_named_first_or_fails(link, capsys, data
     said(capsys, "verify", "copy", "set/facechain.fcproof", "--batch", link, code=2)
     with pytest.raises(CheckFailedError, match="not the linked batch"):
         verify_data_set(Path("copy"), batch=read_link(link), data_dir=data_dir)
+
+
+@pytest.mark.parametrize("title, code", [("our  faces", 2), ("Other faces", 0)])
+def test_a_batch_with_the_linked_ones_title_does_not_pass_for_it(
+    image_node, link, capsys, *, silent, title, code
+):
+    ours = publish(capsys, "titled", {"1.png": image(5)}, "--key", "sam", "--title", "Our faces")
+    other = publish(capsys, "other", {"1.png": image(6)}, "--key", "sam", "--title", title)
+    output(capsys, "fetch", other, "--out", "copy")
+    assert "not the linked batch" in said(capsys, "verify", "copy", "--trust-network", ours, code=code)
+    offline = said(capsys, "verify", "copy", "--trust-network", ours.replace(image_node.url, silent), code=2)
+    said(capsys, "verify", "copy", *offline.split()[-2:])
 
 
 def test_batch_alone_is_a_trust_anchor_but_gives_way_to_a_named_network(link, capsys):

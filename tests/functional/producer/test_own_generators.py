@@ -1,12 +1,15 @@
 """The gate refuses what could reveal the people on whom a generator was trained, and lets the usual way pass."""
 
 import gzip
+import io
 import json
+import re
 import shutil
 from contextlib import chdir, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
 from facechain.client import DisclosureRefusedError, NodeClient
@@ -68,7 +71,7 @@ def test_only_filtered_faces_are_published(said):
     record_few_faces(has_few_faces=False)
     said(f"{PRODUCE} --out usual")
     assert "filter" in labels_of("usual")
-    assert "without --publish-model" in said(f"{PRODUCE} --out model --publish-model --yes", 5)
+    assert "--publish-model" not in first_command(said(f"{PRODUCE} --out model --publish-model --yes", 5))
     said(f"{PRODUCE} --out older --no-submit")
     forget("older/batch.json", "verdict")
     said("submit --batch older --key sam")
@@ -76,12 +79,111 @@ def test_only_filtered_faces_are_published(said):
     said("mark usual/images --out marked")
 
     Path("faces").rename("moved")
-    assert "--reference" in said(f"{PRODUCE} --out lost --yes", 5)
+    for options in ("--yes", "--disclose unfiltered", "--private", "--no-submit"):
+        text = said(f"{PRODUCE} --out lost {options}", 5)
+        assert "faces, which are no longer there" in text
     assert not Path("lost").exists()
-    assert "--disclose unfiltered" in said(f"{PRODUCE} --out rounds --batches 1", 3)
-    said(f"{PRODUCE} --out found --reference moved")
-    said(f"{PRODUCE} --out private --private")
-    said(f"{PRODUCE} --out lost --disclose unfiltered")
+    assert "--filter none" in said(f"{PRODUCE} --out rounds --batches 1", 3)
+    said(first_command(text))
+    assert "filter" in labels_of("lost")
+    assert "--private" in first_command(said(f"{PRODUCE} --out bare --filter none", 5))
+    said(f"{PRODUCE} --out bare --filter none --disclose unfiltered")
+
+
+def first_command(text):
+    return re.search("`facechain (.*?)`", text)[1]
+
+
+def test_a_refusal_names_what_the_filter_lacks_and_prints_a_command_that_passes(said, monkeypatch):
+    monkeypatch.setattr(
+        "facechain.gan.producing.producer.check_framing", lambda *_: None
+    )  # it draws no faces
+    said(TRAIN.replace("0.5", "0"))
+    record_few_faces(has_few_faces=False)
+    shutil.copy("run/generator.safetensors", "copy.safetensors")
+    text = said(f"{PRODUCE.replace('run', 'copy.safetensors')} --out copied --reference faces", 5)
+    assert "apart from its run" in text
+    said(first_command(text))
+
+    said("generate --generator run --count 2 --out made")
+    write_tree("best", {"a.png": saved_again("made/00000001.png")})
+    said(first_command(said("submit --batch best --key sam --yes", 5)))
+    said("submit --batch best --key sam --yes")
+    assert "--disclose unfiltered" in said("submit --batch made --key sam --yes", 5)
+
+    min(Path("faces").rglob("*.png")).unlink()
+    text = said(f"{PRODUCE} --out short", 5)
+    assert "1 of the 40 training images is missing" in text
+    said(first_command(text))
+    said(f"{PRODUCE.replace('run', 'run-2')} --out short --yes")
+
+
+def saved_again(path):
+    """Return the pixels of an image file in a file without metadata."""
+    Image.open(path).convert("RGB").save(copy := io.BytesIO(), "PNG", compress_level=0)
+    return copy.getvalue()
+
+
+@pytest.mark.parametrize("run_lacks", [None, "real-faces.bin"])
+def test_a_run_that_trained_elsewhere_is_remembered_when_it_is_opened(said, monkeypatch, run_lacks):
+    with monkeypatch.context() as cluster:
+        cluster.setenv("FACECHAIN_DATA_DIR", "/dev/null/unwritable")
+        said(f"{TRAIN} --dp-epsilon 9")
+    if run_lacks:
+        Path("run/operator-only", run_lacks).unlink()
+    said("submit --batch faces --key sam --dry-run")
+    said(f"{PRODUCE} --out batch --no-submit")
+    assert "and 20 more" in said("submit --batch faces --key sam --dry-run", 5)
+
+
+def test_unfiltered_files_and_sample_grids_are_known_on_another_machine(said, monkeypatch):
+    said(TRAIN)
+    said("generate --generator run --count 1 --out made")
+    files = [Path("made/00000000.png"), max(Path("run/samples").glob("*.png"))]
+    for file in files:
+        write_tree("picked", {"a.png": saved_again(file)})
+        said("submit --batch picked --dry-run", 5)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(Path("other").absolute()))
+    said("submit --batch picked --dry-run")
+    for file in files:
+        write_tree("picked", {"a.png": file.read_bytes()})
+        assert "--disclose unfiltered" in said("submit --batch picked --dry-run", 5)
+
+
+@pytest.mark.parametrize("is_remembered", [True, False])
+def test_generated_training_images_are_not_real(said, data_dir, is_remembered):
+    said("generate --generator celeba-32 --count 4 --out made")
+    if is_remembered:
+        Path("made/manifest.json").unlink()
+    else:
+        (data_dir / "image-index.sqlite").unlink()
+    said(TRAIN.replace("faces", "made").replace("0.5", "0"))
+    write_tree("picked", {"a.png": saved_again("made/00000000.png")})
+    said("submit --batch picked --dry-run")
+
+
+def test_references_and_the_sheets_of_training_faces_are_refused(said):
+    said("cluster --images faces --out early --clusters 2 --cluster-by pixels")
+    said("submit --batch early/cluster-medoids.png --dry-run")
+    said("produce --generator celeba-32 --count 1 --reference faces --out batch --no-submit")
+    assert "show real people" in said("submit --batch faces --dry-run", 5)
+    said("cluster --images faces --out late --clusters 3 --cluster-by pixels")
+    for folder in ("early", "late"):
+        write_tree("figures", {"a.png": saved_again(f"{folder}/cluster-medoids.png")})
+        assert "sheets of real faces" in said("submit --batch figures --dry-run --disclose crops", 5)
+
+
+def test_a_generator_whose_epsilon_for_a_person_is_too_large_is_not_published(said):
+    write_folder(made_faces(people=4, per_person=30), Path("people"))
+    said(f"{TRAIN.replace('faces', 'people').replace('0.5', '0')} --dp-epsilon 20 --folders-are-people")
+    record_few_faces(has_few_faces=False)
+    for options in ("", "--no-submit"):
+        text = said(f"{PRODUCE} --out batch --publish-model {options}", 5)
+        assert "--dp-unit identity" in text
+    said(first_command(text))
+    assert not json.loads(Path("batch/batch.json").read_text())["verdict"]["model_reveals_faces"]
+    write_tree("set", {"0.png": image(0), "weights": Path("run/generator.safetensors").read_bytes()})
+    assert "--dp-unit identity" in said("submit --batch set --publish-folder --dry-run", 5)
 
 
 def test_generated_faces_are_refused_by_every_way_in(said):
@@ -339,7 +441,7 @@ def test_a_private_generator_and_its_gaps_are_not_both_published(said, is_attach
 def test_a_waiting_draft_of_a_batchs_images_is_checked(said, silent):
     said(TRAIN)
     Path("faces").rename("moved")
-    said(f"{PRODUCE} --out batch --no-submit")
+    said(f"{PRODUCE} --out batch --no-submit --filter none")
     said(f"submit --batch batch/images --key sam --yes --disclose unfiltered --api {silent}", 4)
     (draft,) = Path().glob("**/groups/*/batch.json")
     forget(draft, "disclose")

@@ -189,7 +189,7 @@ def test_a_renamed_batch_file_is_attached_only_if_its_batch_is_public(produced, 
     for attached in (copy, zipped({"batch.json": copy})):
         write_tree("ours", {"0.png": image(0), "notes": attached})
         code = run(["submit", "--batch", "ours", "--publish-folder", "--dry-run"])
-        assert bool(code) == ("batch.json" in capsys.readouterr().err) == bool(produced or submitted)
+        assert bool(code) == ("a private batch" in capsys.readouterr().err) == bool(produced or submitted)
     if not submitted:
         elsewhere = run(["submit", "--batch", "ours", "--publish-folder", "--dry-run", "--data-dir", "other"])
         assert bool(elsewhere) == bool(produced)

@@ -1,5 +1,6 @@
 """Nothing private becomes public by any route unless its kind is disclosed, and honest images pass."""
 
+import io
 import json
 import re
 import shlex
@@ -12,13 +13,19 @@ from io import StringIO
 from pathlib import Path
 
 import pytest
+from PIL import Image
 
+from facechain.cli.common.generator_options import load_faces
 from facechain.cli.main import run
 from facechain.cli.operate.upload_registration import register
 from facechain.client import DisclosureRefusedError, MarkingClient, NodeClient
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.outbox.store import Outbox
+from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel
+from facechain.media.marks.source_type_writer import TRAINED, with_source
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.system.data_dir import DataDir
@@ -70,7 +77,61 @@ def withheld():
     return image(1, side=64)
 
 
+def data_set():
+    return write_tree("earlier", {"x.png": image(1, side=64), "y.png": image(9, side=64)})
+
+
+def saved_again(data):
+    Image.open(io.BytesIO(data)).save(copy := io.BytesIO(), "PNG", compress_level=0)
+    return copy.getvalue()
+
+
+def trained_on():
+    load_faces(data_set(), 32)
+    return saved_again(image(1, side=64))
+
+
+def trained_on_generated():
+    """A data set's file says that it is generated, so neither it nor a copy without that metadata is real."""
+    load_faces(write_tree("earlier", {"x.png": with_source(image(1, side=64), TRAINED).data}), 32)
+    return image(1, side=64)
+
+
+def unfiltered():
+    """The data directory remembers an image whose label has been lost since."""
+    verdict = GeneratorVerdict(unfiltered_data=("ab" * 32,))
+    ImageIndex.usual().add(unfiltered_rows(hashes_of(image(1, side=64))[:1], verdict))
+    return image(1, side=64)
+
+
+def filtered_later():
+    ImageIndex.usual().add(rows_of(Fact.FILTERED, hashes_of(unfiltered())[:1]))
+    return image(1, side=64)
+
+
+def watermarked(*options):
+    """Return the copy that `mark` made of an image before that was submitted with `options`."""
+    write_tree("earlier", {"x.png": smooth_image()})
+    must("certificate", "new", "Example")
+    must("mark", "earlier", "--out", "marked", "--watermark")
+    must("submit", "--batch", "earlier", *options, *SIGNED)
+    return saved_again(Path("marked/x.png").read_bytes())
+
+
+def smooth_image():
+    Image.open(io.BytesIO(image(1))).resize((256, 256), Image.Resampling.BICUBIC).save(
+        data := io.BytesIO(), "PNG"
+    )
+    return data.getvalue()
+
+
 KINDS = {
+    "crops: trained on": trained_on,
+    "withheld: watermarked": partial(watermarked, "--encrypt"),
+    "unfiltered: remembered": unfiltered,
+    "unfiltered: labelled": lambda: OriginLabel.UNFILTERED.written_into(image(1, side=64)),
+    "honest: trained on generated": trained_on_generated,
+    "honest: filtered later": filtered_later,
     "crops": lambda: OriginLabel.REAL_FACES.written_into(image(1, side=64)),
     "withheld": withheld,
     "prompts": lambda: WITH_PROMPT,
@@ -106,7 +167,9 @@ def by_python(call):
 
 
 def submit_list(disclose):
-    with NodeClient(data_dir=Path("elsewhere")) as node:  # so only the node knows what was withheld
+    with NodeClient(
+        data_dir=Path("elsewhere")
+    ) as node:  # so only the node and the usual index know the image
         node.submit([FILE.read_bytes()], key=SUBMITTER, disclose=disclose, yes=True)
 
 
@@ -142,7 +205,7 @@ def forget_disclosures():
 def by_old_draft(lab, disclose):
     """Leave a draft unsigned, without the field for what was disclosed, and resume it."""
     if not disclose:
-        command(*SUBMIT, "--disclose", "crops,withheld,prompts,metadata", "--api", lab.silent)
+        command(*SUBMIT, "--disclose", "crops,withheld,prompts,metadata,unfiltered", "--api", lab.silent)
         forget_disclosures()
     return by_command("submit", "--resume")(lab, disclose)
 
@@ -167,6 +230,7 @@ KEEPS_ONLY_PIXELS = {("prompts", "produce"), ("metadata", "produce")}
 def test_each_kind_needs_its_own_disclosure_on_each_route(kind, route, lab, silent):
     lab.silent = silent
     write_tree("ours", {"1.png": (data := KINDS[kind]())})
+    kind = kind.partition(":")[0]
     if kind == "honest" or (kind, route) in KEEPS_ONLY_PIXELS:
         assert ROUTES[route](lab, [])
         return

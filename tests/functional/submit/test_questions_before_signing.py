@@ -36,14 +36,15 @@ def is_registered(capsys, path):
     return code == 0
 
 
-def test_unlike_groups_are_asked_about_and_no_group_is_suggested(typed, capsys):
+def test_unlike_groups_are_asked_about_and_a_suggested_group_is_asked_about_too(typed, capsys):
     write_tree("ours", MIXED)
     groups = "registered as AI-generated: fake/*.png (3), real/*.png (2), logo.png (1)"
     assert groups in typed(*PUBLISH, "--dry-run")
     assert "`facechain" not in typed(*PLAIN, code=5)
     asked = typed(*PUBLISH, code=5)
     assert groups in words(asked)
-    assert "`facechain" not in asked
+    assert "if only fake/*.png is AI-generated, run" in words(asked)
+    assert "--ask '--attach=real/*.png' --attach=logo.png`" in asked
     receipt = typed(*PUBLISH, "--register", "fake")
     assert "registered as AI-generated: fake/*.png (3)\n" in receipt
     assert [is_registered(capsys, f"ours/{name}") for name in ("fake/0.png", "real/0.png")] == [True, False]

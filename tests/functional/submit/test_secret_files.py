@@ -28,6 +28,7 @@ from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.review.decisions import encode_decisions
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.faces.crop_geometry_and_attributes import MARGIN, SIDE
+from facechain.media.privacy.image_index import Fact, ImageIndex
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.system.data_dir import DataDir
 from support.commands import failure
@@ -46,6 +47,7 @@ SECRETS = (
         "noise.key",
     ),
     *("anonymizer/train_state.pt", "decisions.json", "seeds/labels.secret"),
+    *("plain/operator-only/real-faces.bin", "image-index.sqlite"),
 )
 FACE = {"0.png": image(0)}
 RANDOM = bytes(range(128, 160))
@@ -81,6 +83,7 @@ def written(tmp_path_factory):
     )
     (root / "decisions.json").write_bytes(encode_decisions({}))
     SeedStore(folder=root / "seeds").label_secret()
+    ImageIndex(root).add([(RANDOM, Fact.REAL, b"")])
     return read_tree(root)
 
 
@@ -142,6 +145,7 @@ def test_the_rest_of_both_runs_is_published_with_the_private_checkpoints(written
         *SECRETS,
         "plain/operator-only/training-data.json",
         "private/operator-only/training-images.bin",
+        "private/operator-only/real-faces.bin",
     ):
         files.pop(name, None)
     assert f"private/{STATE}".encode() in read(files, register=("0.png",)).file_list

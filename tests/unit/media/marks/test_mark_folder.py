@@ -150,12 +150,12 @@ def test_marked_copies_are_on_disk_when_the_run_ends(marker, tmp_path, monkeypat
 
 
 def test_a_file_that_appears_while_its_namesake_is_marked_stays(marker, tmp_path, monkeypatch):
-    target, mark = tmp_path / "out" / "a.png", type(marker).mark
+    target, mark = tmp_path / "out" / "a.png", type(marker).mark_file
 
     def overtaken(*arguments, **options):
         put(target, b"another program's")
         return mark(*arguments, **options)
 
-    monkeypatch.setattr(type(marker), "mark", overtaken)
+    monkeypatch.setattr(type(marker), "mark_file", overtaken)
     report = mark_files([put(tmp_path / "in" / "a.png", picture()).parent], target.parent, marker)
     assert (len(report.failed), target.read_bytes()) == (1, b"another program's")

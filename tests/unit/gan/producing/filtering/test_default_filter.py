@@ -10,16 +10,20 @@ import numpy as np
 import pytest
 
 from facechain.cli.main import run
-from facechain.client.submitting.gate.training_faces import unfiltered_refusal
 from facechain.consensus.audit.privacy_claims import REFERENCE_LACKS, START_DATA
 from facechain.gan.base.errors import FilterError
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.producing.filtering.build_release_filter import ReferenceFaces
 from facechain.gan.producing.filtering.near_copy_filter import NearCopyFilter
+from facechain.gan.producing.options import BatchOptions, ProducerSettings
+from facechain.gan.producing.planned_facts import planned_facts
+from facechain.gan.producing.producer import open_producer
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.producing.unfinished_run import stopped_description, stopped_generator
 from facechain.gan.real_faces.data_record import RECORD_FILE, plain_digest
-from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS, GeneratorVerdict
+from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
+from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.rules import refusals
 from support.faces import made_faces, write_folder
 
 FIRST, SECOND, PRIVATE = (made_faces(people=24, per_person=1, seed=seed) for seed in range(3))
@@ -179,9 +183,10 @@ def test_a_run_that_is_resumed_remembers_where_its_data_is_now(runs):
 def test_a_run_learns_where_it_started_from_the_advised_command(runs):
     shutil.copytree(runs / "second", "old")
     Path("old", RECORD_FILE).unlink()
-    verdict = GeneratorVerdict.of(produce("--generator=old")["verdict"], [])
-    advice = unfiltered_refusal("batch", verdict, publishes_model=False).safer_step
-    names = {"PARENT": runs / "first", "DATA": runs / "second-faces", "RUN": "old"}
+    ImageIndex.usual().path.unlink(missing_ok=True)
+    with open_producer(BatchOptions(generator="old"), ProducerSettings(), Path("batch")) as producer:
+        advice = refusals(planned_facts(producer, lambda *_: ""), ())[0].safer_step
+    names = {"PARENT": runs / "first", "DATA": runs / "second-faces"}
     assert (
         run([str(names.get(word, word)) for word in re.search("`facechain (.*?)`", advice)[1].split()]) == 0
     )

@@ -3,6 +3,7 @@
 import csv
 import shutil
 import zipfile
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
@@ -14,9 +15,15 @@ from PIL import Image
 from facechain.gan.base.errors import DatasetError
 from facechain.gan.real_faces.cropping.crop_photographs import crop_photographs
 from facechain.gan.real_faces.cropping.face_crops import ZOOM, CropOptions, crop_faces
+from facechain.gan.real_faces.cropping.missing_photographs import (
+    Answer,
+    MissingPhotographsError,
+    check_consent,
+)
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.media.errors import TargetExistsError
 from facechain.media.faces.detection import Face, FaceSearch, Findings, yunet
+from facechain.media.privacy.image_index import ImageIndex
 from support.commands import output
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
 from support.sync_log import SyncLog
@@ -247,11 +254,63 @@ def test_changed_and_removed_photographs_are_reported(photos, out, crop):
     save(photos, {"a.png": photograph(1)[:, 4:]})
     report = crop()
     assert "different photograph" in str(report.failed[0].error)
-    assert "single/b.png-1.png" in report.warnings[0]
+    assert "single/b.png-1.png" in report.unanswered.message
     (out / "single/a.png-1.png").unlink()
     report = crop()
     assert list(report.people) == ["single/a.png-1.png", "single/b.png-1.png"]
-    assert "has changed: single/a.png-1.png" in report.warnings[0]
+    assert not report.warnings
+
+
+@pytest.mark.parametrize("trimmed", [4, 15])
+def test_a_deleted_crop_does_not_come_back_when_its_photograph_is_trimmed(photos, out, crop, trimmed):
+    save(photos, {"a.png": pair(1), "b.png": photograph(2)})
+    crop()
+    for name in ("group/a.png-2.png", "single/b.png-1.png"):
+        (out / name).unlink()
+    save(photos, {"a.png": pair(1)[trimmed:, 4:], "b.png": photograph(2)[trimmed:, 4:]})
+    report = crop()
+    assert ".set-aside/single/b.png-1.png" in report.warnings[0]
+    assert "group/a.png-1.png" in str(report.failed[0].error)
+    (out / "group/a.png-1.png").unlink()
+    assert list(crop().people) == list(crop().people) == list(people_in(out)) == ["group/a.png-1.png"]
+    (out / ".set-aside/single/b.png-1.png").rename(out / "single/b.png-1.png")
+    assert "single/b.png-1.png" in crop().people
+
+
+def check_training(folder):
+    check_consent(open_dataset(folder, resolution=32), folder, ImageIndex.usual())
+
+
+@pytest.mark.parametrize("answer, left", [(Answer.SET_ASIDE, 1), (Answer.KEEP, 2)])
+def test_the_crops_of_a_deleted_photograph_wait_for_an_answer_which_lasts(photos, out, crop, answer, left):
+    save(photos, {"a.png": photograph(1), "b.png": photograph(2)})
+    crop()
+    check_training(out)
+    (photos / "b.png").unlink()
+    for folder in (out, out / "single", out.parent):
+        with pytest.raises(MissingPhotographsError, match=r"b\.png-1\.png"):
+            check_training(folder)
+    assert crop().unanswered.steps[0].command.endswith("--missing set-aside")
+    copy = shutil.copytree(out / "single", out.with_name("copy"))
+    with pytest.raises(MissingPhotographsError, match="copies of crops"):
+        check_training(copy)
+    assert len(crop(ask=lambda _: answer).people) == left
+    assert crop().unanswered is None
+    check_training(out)
+    assert len(people_in(out)) == left
+    with pytest.raises(MissingPhotographsError) if answer is Answer.SET_ASIDE else nullcontext():
+        check_training(copy)
+
+
+def test_moved_and_further_folders_of_photographs_raise_no_question(photos, out, crop):
+    save(photos, {"a.png": photograph(1)})
+    crop()
+    moved = photos.rename(photos.with_name("moved"))
+    check_training(out)
+    assert crop_photographs(moved, out, DETECTOR, OPTIONS).unanswered is None
+    save(photos, {"b.png": photograph(2)})
+    assert crop().unanswered is None
+    check_training(out)
 
 
 def with_metadata(image, change):
@@ -280,10 +339,10 @@ def test_a_replaced_photograph_does_not_take_the_name_of_its_former_copy(photos,
     save(photos, {copy: photograph(1), "labels.csv": f"file,identity\n{copy},Ann\n".encode()})
     assert crop().people == {"single/img.png-1.png": "Ann"}
     save(photos, {"img.png": photograph(2)})
+    assert crop().failed
     (out / "single/img.png-1.png").unlink()
     report = crop()
     assert report.people == {"single/img.png-1.png": "", f"single/{copy}-1.png": "Ann"} == crop().people
-    assert f"has changed: single/{copy}-1.png." in report.warnings[0]
 
 
 def test_a_wrong_name_in_a_folder_of_an_earlier_release_is_corrected(photos, out, crop):
@@ -292,6 +351,7 @@ def test_a_wrong_name_in_a_folder_of_an_earlier_release_is_corrected(photos, out
     )
     crop()
     save(photos, {"a.png": photograph(2)})
+    assert crop().failed
     (out / "single/a.png-1.png").unlink()
     crop()
     header, old, copy, _, new, *_ = (out / "crops.jsonl").read_text().splitlines(keepends=True)
@@ -306,6 +366,7 @@ def test_a_name_that_was_set_by_hand_stays_only_with_its_face(photos, out, crop)
     crop()
     (out / "labels.csv").write_text("file,identity\nsingle/a.png-1.png,Ann\nsingle/b.png-1.png,Bob\n")
     save(photos, {"a.png": photograph(3), "b.png": photograph(2)[:, 4:]})
+    assert crop().failed
     shutil.rmtree(out / "single")
     assert crop().people == {"single/a.png-1.png": "", "single/b.png-1.png": "Bob"}
 
@@ -325,6 +386,7 @@ def test_a_group_gets_the_face_that_it_shared_with_a_replaced_photograph(photos,
     save(photos, {"a.png": alone, "pair.png": group})
     assert list(crop().people) == ["group/pair.png-2.png", "single/a.png-1.png"]
     save(photos, {"a.png": photograph(2)})
+    assert crop().failed
     (out / "single/a.png-1.png").unlink()
     report = crop()
     assert list(report.people) == ["group/pair.png-1.png", "group/pair.png-2.png", "single/a.png-1.png"]
