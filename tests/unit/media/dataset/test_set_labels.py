@@ -231,6 +231,7 @@ def test_removed_images_count_for_types_and_classes_but_cause_no_error():
     [
         ("labels.csv", r"a\0.png", "a/0.png b/0.png", "a/0.png"),
         ("labels.csv", r"C:\faces\b\0.png", "a/0.png b/0.png", "b/0.png"),
+        ("labels.csv", "0.png 0.jpg", "0.png", "0.png"),
         ("labels.csv", "old/0.png", "new/0.png", "new/0.png"),
         ("labels.csv", "a/0.png b/0.png b/1.png", "a/0.png a/1.png", "a/0.png"),
         ("a/metadata.csv", "0.png 1.png 2.png", "a/0.png b/1.png 2.png", "a/0.png"),
