@@ -102,7 +102,7 @@ def test_without_need_of_labels_none_are_looked_for(tmp_path: Path) -> None:
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b'file,name\n"happy/a.png,sad\n'},
-            "line 2 cannot be read as",
+            "line 2 has a quotation mark that is not closed",
         ),
     ],
 )
