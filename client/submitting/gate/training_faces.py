@@ -88,7 +88,8 @@ def filtering_advice(batch: Candidate) -> Refusal:
             command = Command(
                 join_words(["facechain", "produce", *options, "--out", f"{draft.path}-filtered"])
             )
-            return Refusal(
-                reason="", safer_step=Step("filter them with ", command, ", and submit the result")
-            )
+            rest = ", and submit the result"
+            if batch.verdict.is_unreliable:  # the same command would fail in the same way
+                rest += ". If you have already used that --reference, add --recognizer"
+            return Refusal(reason="", safer_step=Step("filter them with ", command, rest))
     return Refusal(reason="")

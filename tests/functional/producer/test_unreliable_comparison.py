@@ -47,3 +47,22 @@ def test_it_is_refused_unless_disclosed_and_readers_are_told(tmp_path, monkeypat
     for folder in ("later", "later/images"):
         assert run(f"submit --batch {folder} --key sam --yes".split()) == 5
         assert "--disclose unfiltered" in joined(capsys.readouterr().err)
+
+
+def test_the_advice_to_filter_does_not_lead_in_a_circle(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    skip_cluster_files(monkeypatch)
+    monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
+    write_faces(Path("real"), crops())
+    write_faces(Path("wide"), map(wide_frame, crops()))
+    assert run(["train", "--data", "real", "--out", "run", "--preset", "tiny", "--images", "16"]) == 0
+    assert run(["generate", "--generator", "run", "--count", "24", "--out", "set"]) == 0
+    assert run(["submit", "--batch", "set", "--key", "sam"]) == 5
+    first = joined(capsys.readouterr().err)
+    assert f"--reference {tmp_path / 'real'}" in first
+    assert "--recognizer" not in first
+
+    assert run(f"{PRODUCE} --no-submit".replace("real", "wide").split()) == 0
+    capsys.readouterr()
+    assert run(["submit", "--batch", "batch", "--key", "sam"]) == 5
+    assert "already used that --reference, add --recognizer" in joined(capsys.readouterr().err)
