@@ -37,7 +37,6 @@ class BatchClusters:
         self._features = open_features(options.clustering, sample=first)
         self._attributes: list[NDArray[Any]] = []
         self._thumbnails = ImageSpool(scratch)
-        _in_thread(_load_libraries, name="import")
 
     @property
     def describe(self) -> Stage | None:
@@ -74,10 +73,14 @@ class BatchClusters:
         return _in_thread(work, name="cluster")
 
 
-def _load_libraries() -> None:
-    """Import what the clustering and its charts need, while the images are being made."""
-    load_scikit_learn()
-    importlib.import_module("matplotlib.figure")
+def load_libraries_meanwhile() -> None:
+    """Import what the clustering and its charts need in a thread, while the images are being made."""
+
+    def load() -> None:
+        load_scikit_learn()
+        importlib.import_module("matplotlib.figure")
+
+    _in_thread(load, name="import")
 
 
 def _in_thread[ResultT](work: Callable[[], ResultT], *, name: str) -> Future[ResultT]:

@@ -7,6 +7,7 @@ difference (Jensen's inequality). Only these grids stay in memory.
 
 from collections.abc import Callable
 
+import cv2
 import numpy as np
 from numpy.typing import NDArray
 
@@ -118,8 +119,9 @@ def _rms(left: Pixels, right: Pixels) -> float:
 
 def _pool(images: Pixels | Floats, side: int) -> Floats:
     """Return the mean colours (N, side, side, 3) of a grid of equal cells."""
-    count, height, width, channels = images.shape
-    # whole rows first: numpy is slow where it runs along three channels
-    bands = images.reshape(count, side, height // side, width, channels).mean(axis=2, dtype=np.float32)
-    pooled: Floats = bands.reshape(count, side, side, width // side, channels).mean(axis=3)
-    return pooled
+    count, rows, width = len(images), images.shape[1] // side, images.shape[2]
+    # Whole rows come first, because NumPy is slow where it runs along three channels.
+    sums = np.result_type(images, np.min_scalar_type(255 * rows))
+    bands = images.reshape(count * side, rows, width, 3).sum(axis=1, dtype=sums).astype(np.float32)
+    cells = cv2.resize(bands, (side, count * side), interpolation=cv2.INTER_AREA)
+    return np.asarray(cells / rows, np.float32).reshape(count, side, side, 3)

@@ -21,7 +21,7 @@ from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.files.synced import close_to_others
 
 from . import stages
-from .batch_clusters import BatchClusters
+from .batch_clusters import BatchClusters, load_libraries_meanwhile
 from .batch_records import ProducedBatch, write_batch_records
 from .candidate_log import CandidateLog, Draw
 from .chunk import Chunk
@@ -77,6 +77,7 @@ def write_batch(
     with ExitStack() as stack:
         scratch = stack.enter_context(scratch_file(folder.parent))
         workers, generate_and_filter = _open_workers(producer, stack)
+        load_libraries_meanwhile()
         chunks = selection.choose(generate_and_filter, on_progress)
         first = next(chunks)
         chunks, clusters = chain([first], chunks), BatchClusters(options, first.pixels, scratch)

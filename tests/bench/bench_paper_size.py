@@ -3,8 +3,8 @@
 `facechain produce` makes IMAGES (default 202,599) faces of `celeba-32` in 125 clusters, and submits them to a test
 network. That takes about 20 minutes of processor time and 4 GB of disk, so only `make bench BENCH=paper_size` runs it.
 
-A step lasts from its first progress report to the first report of the next one. Clustering runs in a thread during
-the encoding, so it is also timed with that thread's own clock. A node's cost for each image leaves out what the node
+A step lasts from its first progress report to the first report of the next one, so `generate` includes the files that
+are written meanwhile. Clustering runs in a thread, so it is also timed with that thread's own clock. A node's cost for each image leaves out what the node
 uses while it is idle. `timeline` has rows of elapsed seconds, and each node's processor seconds and files.
 
 Run: PYTHONPATH=tests python tests/bench/bench_paper_size.py [IMAGES]
@@ -40,9 +40,10 @@ def clocks():
 def produce_with_timed_steps(steps_file):
     """Run the command in this process, and save how long each of its steps took."""
     from facechain.cli.main import run
-    from facechain.gan.producing import produce
+    from facechain.gan.producing import batch_clusters
 
-    steps, current, began, cluster = defaultdict(Counter), "start", clocks(), produce._cluster
+    steps, current, began = defaultdict(Counter), "start", clocks()
+    cluster = batch_clusters.cluster_features
 
     def report(step, *_):
         nonlocal current, began
@@ -58,7 +59,7 @@ def produce_with_timed_steps(steps_file):
 
     with (
         patch("facechain.cli.common.progress.bars", contextmanager(lambda **_: (yield report))),
-        patch.object(produce, "_cluster", timed_cluster),
+        patch.object(batch_clusters, "cluster_features", timed_cluster),
     ):
         code = run(sys.argv[1:])
     report("end")

@@ -79,7 +79,7 @@ def test_a_classifier_with_one_answer_shows(expression_data, tmp_path, monkeypat
 
 @pytest.mark.usefixtures("cpu")
 @pytest.mark.parametrize("side, is_small", [(32, True), (48, False)])
-def test_produce_shows_its_classifying_and_warns_of_small_faces(
+def test_produce_shows_its_progress_while_classifying_and_warns_of_small_faces(
     tmp_path, monkeypatch, capsys, side, is_small
 ):
     skip_charts(monkeypatch)
@@ -91,4 +91,4 @@ def test_produce_shows_its_classifying_and_warns_of_small_faces(
     places = ("--images", str(faces), "--out", str(tmp_path / "batch"), "--data-dir", str(tmp_path / "data"))
     result = output(capsys, "produce", *places, "--model", "made", "--expression", "--no-submit")
     assert any("expressions are unreliable" in warning for warning in result["warnings"]) == is_small
-    assert ("classify expressions", 2, 2) in steps
+    assert ("encode", 2, 2) in steps
