@@ -2,12 +2,12 @@
 
 These are the forms that it takes:
 
-    0.16.0                                         the commit tagged v0.16.0
-    0.16.0.post20270105172955+g213675cd            an untagged commit with its time, which may be the release itself
-    0.16.0.post20270105172955+2.g213675cd          the third commit within the same second
-    0.16.0.post20270105180312+g213675cd.modified   uncommitted changes, with the time of the last one
-    0.16.0.post20270105180312+g213675cd.unchecked  without git, as in a container build: the files may have changed
-    0.16.0.post20270105180312+unknown.commit       source files of no repository, with the time of the last change
+    0.17.0                                         the commit tagged v0.17.0
+    0.17.0.post20270109172955+g213675cd            an untagged commit with its time, which may be the release itself
+    0.17.0.post20270109172955+2.g213675cd          the third commit within the same second
+    0.17.0.post20270109180312+g213675cd.modified   uncommitted changes, with the time of the last one
+    0.17.0.post20270109180312+g213675cd.unchecked  without git, as in a container build: the files may have changed
+    0.17.0.post20270109180312+unknown.commit       source files of no repository, with the time of the last change
 
 Development builds are post-releases, because pip would skip pre-releases when it looks for an upgrade.
 
@@ -26,7 +26,7 @@ from pathlib import Path
 from time import gmtime, strftime
 from typing import Final
 
-RELEASED: Final = "0.16.0"
+RELEASED: Final = "0.17.0"
 """The number of the latest release. It is raised before the release's last commit, so that the release prints it."""
 
 ARCHIVED: Final = "$Format:%ct %H %D$"

@@ -12,7 +12,7 @@ from .errors import ClientError
 
 OLDEST_RELEASE: Final = (0, 15, 0)
 _RELEASE: Final = re.compile(r"([0-9]{1,9})\.([0-9]{1,9})\.([0-9]{1,9})")
-"""The start of a version. An untagged build adds its time and commit, as in `0.16.0.post20270105083012+g213675cd`."""
+"""The start of a version. An untagged build adds its time and commit, as in `0.17.0.post20270109083012+g213675cd`."""
 
 
 class NodeTooOld(ClientError):
