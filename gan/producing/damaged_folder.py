@@ -142,7 +142,7 @@ class DamagedFolder:
             shutil.move(building / name, self.path / name)
         sync_files(self.path / name for name in lost)
         if is_damaged(self.path):
-            raise self.refusal("some of its files have been modified, or are not produced by this command")
+            raise self.refusal("some of its files have been modified, or were made with other options")
 
     def _is_lost(self, name: Path, building: Path) -> bool:
         old = self.path / name
@@ -166,5 +166,5 @@ class DamagedFolder:
         return CannotRepair(
             f"the batch folder {self.path} has empty or truncated files, which can happen after a power cut. "
             f"It could not be repaired because {reason}",
-            advice=f"{remedy}, or move the folder elsewhere and run this command again to make a new batch",
+            advice=f"{remedy}, or move the folder elsewhere and try again to make a new batch",
         )

@@ -42,7 +42,7 @@ def repair(
             failure = None
         except (FilterError, TooFewImagesError) as error:  # a stricter filter may leave too few images
             failure = error
-    raise failure or damaged.refusal("this command does not produce the same files")
+    raise failure or damaged.refusal("these options do not produce the same files")
 
 
 def _filters(producer: Producer) -> Iterator[Producer]:

@@ -187,7 +187,7 @@ class UnfinishedRun:
     def _other_batch(
         self, stopped: BatchDescription, asked: BatchDescription, differences: list[str]
     ) -> BatchFolderError:
-        found = f"{stopped.summary()}. This command differs in {' and '.join(differences)}"
+        found = f"{stopped.summary()}. The new batch differs in {' and '.join(differences)}"
         if self.out.exists():
             return BatchFolderError(
                 f"the batch folder {self.out} already exists and contains {found}",
@@ -195,7 +195,7 @@ class UnfinishedRun:
             )
         building = building_path(self.out)
         leftovers = f"that folder and {building}" if building.exists() else "that folder"
-        how = "repeat the original command to continue it"
+        how = "use the original options to continue it"
         if stopped.is_public and stopped.reference is None and asked.reference and asked.reference.is_default:
             how = "add --disclose unfiltered to continue it without a release filter"
         return BatchFolderError(

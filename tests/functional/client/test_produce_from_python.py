@@ -15,6 +15,7 @@ from facechain.gan import produce
 from facechain.gan.base.errors import ConfigError
 from facechain.media.marks import CropsRefusedError
 from facechain.media.marks.origin_label import OriginLabel
+from facechain.system.errors import ExplainedError
 from support.chain import SUBMITTER
 from support.folder_trees import image, write_tree
 
@@ -138,6 +139,14 @@ def test_wrong_argument_is_refused_before_anything_is_written(wrong):
     with pytest.raises(ConfigError):
         produce("people", **{"count": 2} | wrong)
     assert not list(Path().glob("*people*"))
+
+
+def test_errors_name_keywords_instead_of_options():
+    produce("people--out", count=2)
+    with pytest.raises(ExplainedError) as caught:
+        produce("people--out", count=3)
+    assert "people--out already exists" in str(caught.value)
+    assert caught.value.advice == "choose another `out`"
 
 
 def test_crops_are_refused_unless_disclosed():
