@@ -108,8 +108,8 @@ def create(*, height: int | None, signing: Signing) -> None:
     default=MARGIN_BLOCKS,
     show_default=True,
     metavar="BLOCKS",
-    help="Wait until this many blocks follow a block before signing it. Lower this number only if a single "
-    "producer is mining.",
+    help="Wait until this many blocks follow a block before signing it. Lower this number only if there is "
+    "a single miner.",
 )
 @key_option
 @passphrase_file_option

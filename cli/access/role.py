@@ -53,7 +53,7 @@ MAX_QUORUM = 255
 def role() -> None:
     """Grant and revoke roles.
 
-    An admin votes on roles. A producer mines blocks and registers images. A submitter only registers images.
+    An admin votes on roles. A submitter registers images. The producer role also lets a key mine blocks.
     A viewer can be given encrypted images.
 
     A change takes effect once a quorum of administrators has approved it. Proposing a change counts as
@@ -95,7 +95,7 @@ role.add_command(trace)
     "--name",
     metavar="TEXT",
     help="With --grant producer or submitter: the name that audits and pages show for the key. If the key "
-    "is already a producer, the name is attached to a new grant of the submitter role.",
+    "already has the producer role, the name is attached to a new grant of the submitter role.",
 )
 @yes_option
 @statement_options

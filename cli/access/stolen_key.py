@@ -118,7 +118,7 @@ def _say_what_remains(done: Revocation) -> None:
     command = revoke_stolen_command(theft.keys[0].hex(), theft.since)
     if done.is_outrun and done.stops_rotations:
         say("The thief's key rotations are being mined before this node sees them.")
-        step = Step("switch to an honest producer's node, and run ", command, kind=StepKind.REPEATS)
+        step = Step("switch to an honest miner's node, and run ", command, kind=StepKind.REPEATS)
     elif lacking_approvals(step for _, step in done.steps):
         step = Step("ask the other administrators to run ", command)
     else:

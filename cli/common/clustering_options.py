@@ -54,7 +54,7 @@ def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
             "--small-clusters",
             type=click.Choice(("merge", "withhold")),
             default="merge",
-            help="What to do with a cluster that is too small: merge it with the nearest one, or withhold its images.",
+            help="What to do with a cluster that is too small: merge it with the nearest one, or drop its images (withhold).",
         ),
         click.option(
             "--cluster-backend",

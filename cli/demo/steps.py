@@ -151,7 +151,7 @@ class Demonstration:
                 )
                 if not self.network.runs(producer := self.network.nodes[0].name):
                     say(
-                        f"to mine new blocks, restart the producer: facechain testnet restart {producer} --dir "
+                        f"to mine new blocks, restart the miner: facechain testnet restart {producer} --dir "
                         f"{self.network.record.root}"
                     )
                 say(f"the demo's files are in {self.root}")
@@ -164,7 +164,7 @@ class Demonstration:
             self.outcome.seconds = round(time.monotonic() - self._started, 1)
 
     def _start_network(self) -> None:
-        self.say(f"1/8 starting {NODES} nodes: one producer and {NODES - 1} validators, one of them a mirror")
+        self.say(f"1/8 starting {NODES} nodes: one miner and {NODES - 1} validators, one of them a mirror")
         self._network = TrialNetwork.found(self.root / "network", count=NODES, mines=True)
         with self.network.record.data_dir(self.network.nodes[MIRROR].name).config_file.open("a") as settings:
             settings.write("mirror = true\n")
@@ -303,9 +303,7 @@ class Demonstration:
         The mirror needs the batch's files, and a checkpoint that covers the batch.
         """
         producer, mirror = self.network.nodes[0], self.network.nodes[MIRROR]
-        self.say(
-            f"8/8 permanently stopping the producer's node, {producer.name}; {mirror.name} is its mirror"
-        )
+        self.say(f"8/8 permanently stopping the miner's node, {producer.name}; {mirror.name} is its mirror")
         self.network.wait(
             lambda views: _can_stand_in(views[MIRROR], registered.height),
             seconds=CATCH_UP_SECONDS,

@@ -486,7 +486,7 @@ def _warn_of_votes(data_dir: DataDir) -> None:
 def _say_what_follows_a_refusal(height: int) -> None:
     say(
         f"note: this node will not follow any chain that contains the refused block {height + 1}, so it stays "
-        f"at height {height} until a producer mines another one"
+        f"at height {height} until another one is mined"
     )
     say(
         "note: peers that have the refused block are not banned; they will switch once the new chain has more "

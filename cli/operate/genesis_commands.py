@@ -65,7 +65,7 @@ class _GenesisOptions:
 def network() -> None:
     """Create a network, or upgrade its protocol.
 
-    A genesis file defines a network: its parameters and its initial administrators, producers and submitters.
+    A genesis file defines a network: its parameters and its initial administrators, miners and submitters.
     Every administrator signs the file, and its hash is the network's id.
     """
 
@@ -127,7 +127,7 @@ network.add_command(upgrade)
     multiple=True,
     metavar="KEY",
     type=PATH_OR_TEXT,
-    help="An initial producer. At least one is required. Repeatable.",
+    help="An initial miner. At least one is required. Repeatable.",
 )
 @click.option(
     "--reserve-producer",
@@ -135,7 +135,7 @@ network.add_command(upgrade)
     cls=LongNameOption,
     metavar="KEY",
     type=PATH_OR_TEXT,
-    help="An extra producer whose key you keep offline, in case all other producer keys are lost.",
+    help="An extra miner whose key you keep offline, in case all other miners' keys are lost.",
 )
 @click.option(
     "--submitter",
@@ -206,7 +206,7 @@ def init(
     of them cannot decide differently. Use --param quorum=N to require more. With fewer than three
     administrators, losing one key permanently blocks all such decisions.
 
-    The --reserve-producer key can restart the chain when no other producer is left. Keep that key and its
+    The --reserve-producer key can restart the chain when no other miner is left. Keep that key and its
     passphrase offline.
     """
     from facechain.node.settings.network_presets import RECOMMENDED_VERSION
@@ -322,8 +322,8 @@ def _created_lines(document: GenesisDocument, out: Path, data_dir: DataDir) -> l
     else:
         headline = f'CREATED: the network "{genesis.name}"'
         there = f" --data-dir {shlex.quote(str(data_dir.root))}" if is_typed("data_dir") else ""
-        start = Command(f"facechain node start --genesis {file}{there} --mine --mining-key PRODUCER")
-        step = Step("start the first node with ", start, ", where PRODUCER is the name of a producer's key")
+        start = Command(f"facechain node start --genesis {file}{there} --mine --mining-key MINER")
+        step = Step("start the first node with ", start, ", where MINER is the name of a miner's key")
     return [headline, *facts(rows), *next_lines(step)]
 
 
@@ -495,7 +495,7 @@ def _check_options(
         )
     if not producers:
         raise UsageError(
-            "a network needs at least one producer to mine its blocks", advice="specify a key with --producer"
+            "a network needs at least one key to mine its blocks", advice="specify a key with --producer"
         )
     if out is None and not dry_run:
         raise UsageError(

@@ -103,7 +103,7 @@ node.add_command(picture)
     "--mining-key",
     metavar="NAME",
     type=PATH_OR_TEXT,
-    help="Producer key that signs the mined blocks: its name, or the absolute path of a key file.",
+    help="Key that signs the mined blocks: its name, or the absolute path of a key file.",
 )
 @click.option(
     "--mining-workers",

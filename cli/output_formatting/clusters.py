@@ -39,9 +39,8 @@ def clustering_result(
     shown = content | {"representatives": f"{out / CLUSTER_DESCRIPTIONS_FILE}, {out / MEDOIDS_FILE}"}
     if result.framing is not FaceFraming.DETECT:  # no detector looked; scripts still get their number
         shown.pop("without_face", None)
-    lines = facts(
-        (name.replace("_", " "), plain(value)) for name, value in shown.items() if value is not None
-    )
+    labels = {name: name.replace("_", " ") for name in shown} | {"withheld": "dropped"}
+    lines = facts((labels[name], plain(value)) for name, value in shown.items() if value is not None)
     if descriptions := describe_clusters(result):
         content["descriptions"] = rows = descriptions.to_json()
         lines += ["", *columns(list(rows[0]), [[str(cell) for cell in row.values()] for row in rows])]

@@ -140,9 +140,9 @@ def check_options(
         say_warning("the folder does not record --no-objects, so pass it again when you submit the batch")
     elif not request.upload and (batch.publish_labels or request.encrypt):
         kept = "the encrypted files" if request.encrypt else "the labels"
-        say_warning(f"--no-objects also withholds {kept} until you submit the folder without it")
+        say_warning(f"--no-objects also keeps {kept} off the node until you submit the folder without it")
     if not request.upload and submit and batch.publish_model:
-        say_warning("--no-objects also withholds the model until you submit the folder without it")
+        say_warning("--no-objects also keeps the model off the node until you submit the folder without it")
     if (model_statement := batch.model_statement) is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")
 

@@ -121,7 +121,7 @@ def _full_lines(
         shown["next_first"] = f"{batch.next_first} (to add people, pass this as --first with the same seed)"
     if producer.options.watermarks is None:
         del shown["without_watermark"]
-    labels = {"batch": "folder", "filter": "release filter"}
+    labels = {"batch": "folder", "filter": "release filter", "withheld": "dropped"}
     rows = ((labels.get(name, name.replace("_", " ")), text) for name, text in shown.items())
     lines = facts(row for row in rows if row[1] is not None)
     return lines if receipt is None else [*lines, "", *receipt_lines(receipt, verbose=True)]

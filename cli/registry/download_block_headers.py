@@ -58,7 +58,7 @@ def headers() -> None:
 def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Download block headers from a node into a new or existing file.
 
-    Each header must be signed by a producer, or the command exits with code 2. If two chains compete, the command keeps
+    Each header must be signed by a miner, or the command exits with code 2. If two chains compete, the command keeps
     the one with the newest checkpoint and, beyond that checkpoint, the one with more work. It exits with code 8 if the
     node's chain conflicts with the checkpoint in your data directory.
     """

@@ -162,7 +162,7 @@ if TYPE_CHECKING:
 @click.option(
     "--no-objects",
     is_flag=True,
-    help="Upload only a file list, and let anyone who has the files publish them. With --unpublished, withhold "
+    help="Upload only a file list, and let anyone who has the files publish them. With --unpublished, omit "
     "the small copies that your node would use to confirm visual matches.",
 )
 @click.option(

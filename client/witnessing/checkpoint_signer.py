@@ -253,7 +253,7 @@ async def create_checkpoint(
             if status is None and wait:
                 raise CheckFailedError(
                     f"this key's vote for block {wanted} is still not in a block after {timeout_seconds:g} seconds",
-                    advice="check that a producer is mining",
+                    advice="check that a node is mining",
                 ) from error
     if wait and status is not None:
         status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)

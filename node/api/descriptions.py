@@ -224,8 +224,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "pruned_below": "This node has deleted the records below this height.",
         "catching_up": "Whether the node has lacked blocks for more than a few seconds. Unlike `syncing`, it stays false "
         "while a new block is on its way.",
-        "sole_producer": "Whether this node mines with the network's only producer key.",
-        "mined_recent_blocks": "Whether this node is mining and no other producer has signed any of the last 60 blocks.",
+        "sole_producer": "Whether this node mines with the network's only mining key.",
+        "mined_recent_blocks": "Whether this node is mining and no other miner has signed any of the last 60 blocks.",
         "recent_peers": "The number of nodes that were connected in the last 14 days while this node was mining.",
         "witness": "The latest report from this node's witness, which the `witness_key` setting enables, or null. "
         "Its `state` is `vouched`, `waiting` or `refused`.",
@@ -249,7 +249,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "`blocks` follow it.",
         "other_votes": "With `at`: the signed votes that the node has seen for blocks that are not on its chain.",
     },
-    "get_block": {"seal": "The producer's signature."},
+    "get_block": {"seal": "The miner's signature."},
     "get_statement": {
         "receipt": "One of the levels that `facechain submit` reports, other than `missing`. `sealed` means included "
         "in a block.",

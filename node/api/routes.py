@@ -442,7 +442,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/proofs/headers",
         proofs.get_header_proofs,
-        "Headers with proof that their signers were producers, for light clients",
+        "Headers with proof that their signers could mine, for light clients",
         query=(
             Query(name="first", about="height of the first header; default: 1", minimum=1, maximum=2**63 - 1),
             Query(

@@ -132,7 +132,7 @@ class ClockHealth:
                 pauses_mining=True,
             )
         if blocks_ahead_ms:
-            advice = "the peers agree with this clock, so the producer of those blocks has the wrong time"
+            advice = "the peers agree with this clock, so the miner of those blocks has the wrong time"
             return ClockTrouble(reason=waiting, advice=advice, pauses_mining=False)
         return None
 

@@ -144,7 +144,7 @@ class ReorgWatch:
             _log.critical(
                 "deep reorganisation: %d blocks above height %d were replaced; the tip was %s and is now %s; "
                 "until you know the cause, "
-                "such as a partition or a stolen producer key, wait for at least that many confirmations",
+                "such as a partition or a stolen mining key, wait for at least that many confirmations",
                 depth,
                 fork_height,
                 left.hex(),

@@ -72,8 +72,8 @@ def examine_producers(administrators: int, producers: int) -> Iterator[DoctorFin
     if administrators > 1 and producers == 1:
         yield warning(
             "producers",
-            f"the network has {administrators} administrators but only one producer, so the chain will "
-            "stop if that producer's key is lost",
+            f"the network has {administrators} administrators but only one miner, so the chain will "
+            "stop if that miner's key is lost",
             Step(
                 "let a second organisation mine, and grant its key the producer role with ",
                 Command("facechain role propose producer NEW_KEY --grant --key ADMIN --wait 1"),

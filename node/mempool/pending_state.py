@@ -82,7 +82,7 @@ def apply_statement(transition: Transition, checked: CheckedStatement) -> None:
     """Apply one statement to the ledger state that `transition` is building. Raises RuleViolation.
 
     A producer (miner) cannot mine a statement that revokes its own role. If it is the only active producer,
-    the error tells the user to let another producer mine first.
+    the error tells the user to let another key mine first.
     """
     try:
         transition.add(checked)
@@ -91,8 +91,8 @@ def apply_statement(transition: Transition, checked: CheckedStatement) -> None:
             raise
         raise RuleViolation(
             OWN_SEALER,
-            expected="another active producer, whose block can include this",
-            got="blocks of that key alone; let another producer mine, then ask again",
+            expected="another active miner, whose block can include this",
+            got="blocks of that key alone; let another key mine, then ask again",
         ) from error
 
 

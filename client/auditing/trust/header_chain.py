@@ -176,7 +176,7 @@ class _Intake:
             seconds = (header.time_ms - self._now_ms) // 1_000
             raise HeaderFromFuture(
                 f"block {header.height} of {source} is dated {seconds:,} s ahead of this machine's clock, "
-                "so either this clock is slow or the block's producer had a fast clock",
+                "so either this clock is slow or the block's miner had a fast clock",
                 advice="check this machine's clock and try again; if the clock is right, tell the network's operator",
             )
 

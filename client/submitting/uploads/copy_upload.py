@@ -448,7 +448,7 @@ class _BatchRepair:
                 (withheld if offsets[file.digest] is None else self._lacking).append(file.path)
         refused = [] if self._dry_run else await self._send(wanted)
         if withheld or refused:
-            self._gone.append(f"{join_names([*withheld, *refused])} (images that nodes withhold)")
+            self._gone.append(f"{join_names([*withheld, *refused])} (images that nodes do not serve)")
         self._uploaded += len(wanted) - len(refused)
         return len(wanted)
 

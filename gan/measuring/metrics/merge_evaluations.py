@@ -30,7 +30,7 @@ from .results_and_intervals import MetricResult
 MATCHING_FIELDS: Final = ("generator_sha256", DATA_DIGEST, "split", "resizer", "seed")
 """The fields that must be equal for two evaluations to be merged."""
 UNCONFIRMED_FACES: Final = (
-    "cannot confirm that the earlier evaluation used the same faces, because their digest was withheld or salted with a "
+    "cannot confirm that the earlier evaluation used the same faces, because their digest was left out or salted with a "
     "secret that is not available here. The figures are merged, but the result does not identify the faces. If you "
     "are unsure, measure everything again without --beside"
 )

@@ -208,7 +208,7 @@ def cluster_features(
     labels, centroids = treat_small(labels, centroids, least=options.k_min_cluster_size)
     if not len(centroids):
         raise TooFewImagesError(
-            f"every cluster is withheld, because none of the {count} clusters has at least "
+            f"every cluster is dropped, because none of the {count} clusters has at least "
             f"{options.k_min_cluster_size} faces",
             advice="lower --k-min-cluster-size or --clusters",
         )

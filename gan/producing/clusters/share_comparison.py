@@ -178,7 +178,7 @@ def _warnings(earlier: EarlierClusters, shape: tuple[int, ...]) -> Iterator[str]
         )
     if withheld := len(earlier.labels) - int(earlier.sizes.sum()):
         yield (
-            f"the shares of {earlier.folder} leave out {withheld:,} of its images, which were withheld. Here every "
+            f"the shares of {earlier.folder} leave out {withheld:,} of its images, which were dropped. Here every "
             "image gets a cluster, so even the same images can show a difference"
         )
     if earlier.may_be_merged:

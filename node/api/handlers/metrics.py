@@ -99,7 +99,7 @@ class _NodeCollector:
         )
         yield gauge(
             "clock_wrong",
-            "1 while this machine's or a producer's clock seems wrong; see the node's status for details",
+            "1 while this machine's or a miner's clock seems wrong; see the node's status for details",
             status["clock"]["state"] != "ok",
         )
         is_lost = status["lost_final_blocks"] is not None

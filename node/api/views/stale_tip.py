@@ -95,7 +95,7 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     if status.mining and not status.may_mine:
         return (
             "this node's key is not allowed to sign the next block",
-            "if the key does not have the producer role, run the command shown in the node's log, or start another producer",
+            "if the key does not have the producer role, run the command shown in the node's log, or start another miner",
         )
     if undelivered:
         return undelivered
@@ -105,7 +105,7 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
         miner = "this node" if status.hash_rate else "a single unaccelerated core"
         return (
             f"the difficulty is so high that {miner} needs about {duration_text(seconds)} for a block",
-            "bring the fastest miner back, or install the 'mining' extra on a producer and raise mining_workers",
+            "bring the fastest miner back, or install the 'mining' extra on a miner and raise mining_workers",
         )
     if status.mining:
         return (
@@ -113,6 +113,6 @@ def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
             "if the node still does not find one, see node.log",
         )
     return (
-        "no connected producer seems to be mining",
-        "start a producer's node with --mine, or add a mining node as a peer",
+        "no connected node seems to be mining",
+        "start a miner's node with --mine, or add a mining node as a peer",
     )

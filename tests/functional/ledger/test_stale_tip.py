@@ -39,7 +39,7 @@ def test_node_status_does_not_call_an_old_tip_up_to_date(node, capsys):
     assert run(["node", "status"]) == 0
     text = report(capsys)
     assert "0, stalled" in text
-    assert "warning: the newest block is 35 days old: no connected producer" in text
+    assert "warning: the newest block is 35 days old: no connected node" in text
 
 
 @pytest.mark.parametrize("age_ms, state", [(0, "good"), (35 * DAY_MS, "warning")])
@@ -51,7 +51,7 @@ def test_reported_height_changes_only_the_wording(node, capsys, age_ms, state):
     text = report(capsys)
     assert "but a peer reports height 70" in text
     assert "up to date" not in text
-    assert "no connected producer" not in text
+    assert "no connected node" not in text
     after = output(capsys, "node", "status")
     assert why_cut_off(after) == why_cut_off(before)
     assert [item.state for item in examine_status(after) if "height 70" in item.found] == [state]

@@ -100,7 +100,7 @@ def test_roles_and_parameters_are_taken_over(tmp_path: Path) -> None:
 def test_a_network_without_a_producer_is_refused(tmp_path: Path, capsys: Capture) -> None:
     command = ["network", "init", "--name", "trial", "--admin", "alice", "--out", str(tmp_path / "g.json")]
     code, err = failure(capsys, *command)
-    assert (code, "a network needs at least one producer" in err) == (3, True)
+    assert (code, "a network needs at least one key to mine" in err) == (3, True)
     assert not (tmp_path / "g.json").exists()
 
 

@@ -85,7 +85,7 @@ def test_a_tip_of_the_future_is_told_with_its_advice() -> None:
     "peers, advice, pauses",
     [
         (HOUR_MS, "correct this machine's clock", True),
-        (0, "the producer of those blocks", False),
+        (0, "the miner of those blocks", False),
         (None, "correct this machine's clock", False),
     ],
 )

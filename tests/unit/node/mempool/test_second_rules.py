@@ -74,7 +74,7 @@ def test_a_revocation_waits_for_another_producer_only_while_one_is_at_work() -> 
     assert follow(PRODUCER, long_ms - 1) == ()
     (drop,) = follow(PRODUCER, 1)
     assert drop.code == "own-sealer"
-    with pytest.raises(RuleViolation, match=r"own-sealer: .*let another producer mine"):
+    with pytest.raises(RuleViolation, match=r"own-sealer: .*let another key mine"):
         pool.add(gone, tip_of(chain))
     pool.add(chain.statement(ADMIN, grant(Role.PRODUCER, third)), tip_of(chain))
     pool.on_update(connected=[chain.mine(pool.select(tip_of(chain)))], disconnected=(), tip=tip_of(chain))

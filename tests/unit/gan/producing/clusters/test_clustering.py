@@ -126,7 +126,7 @@ def test_withheld_images_are_in_no_size_medoid_or_label(tmp_path: Path) -> None:
     write_clustering(found, [str(n) for n in range(len(images))], images, tmp_path)
     table = (tmp_path / "clusters.csv").read_text()
     assert table.count(",withheld\n") == gone.sum()
-    with pytest.raises(ConfigError, match=r"every cluster is withheld.*--k-min-cluster-size") as caught:
+    with pytest.raises(ConfigError, match=r"every cluster is dropped.*--k-min-cluster-size") as caught:
         cluster_images(images, options=replace(options, clusters=60, k_min_cluster_size=60), seed=SEED)
     assert "at least 60 faces" in str(caught.value)
 
