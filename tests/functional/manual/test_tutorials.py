@@ -63,7 +63,7 @@ def checkpoint_finding(reader: Terminal) -> dict[str, str]:
 @pytest.mark.netns
 def test_network(tmp_path: Path) -> None:
     """Besides the page's steps: a reader who leaves out the checkpoint is told what is missing."""
-    steps = [Step("ip link set lo up\n"), *steps_of("testnet", section="Build a network by hand")]
+    steps = [Step("ip link set lo up\n"), *steps_of("network-by-hand")]
     (checkpoint,) = (place for place, step in enumerate(steps) if "checkpoint create" in step.commands)
     save_proof, verify = (
         next(step.commands for step in steps if step.commands.startswith(f"facechain {command}"))
