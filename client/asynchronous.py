@@ -523,6 +523,7 @@ class AsyncNodeClient:
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
         disclose: Iterable[str] = (),
+        publish_labels: bool = False,
         keep_references: bool = False,
         yes: bool = False,
         on_progress: Progress = lambda _step, _done, _total: None,
@@ -559,7 +560,8 @@ class AsyncNodeClient:
             register: with `publish_folder`, register only the images that match these patterns, and attach
                 the others.
             disclose: the kinds of private things that you mean to make public, such as `["prompts"]`. They are
-                those of `facechain submit --disclose`.
+                those of `facechain submit --disclose`. With `["withheld"]`, a private batch from `produce` is published.
+            publish_labels: when such a batch is published, let the node serve your own labels too.
             keep_references: with `unpublished`, send the small copies even if the node is not the data directory's
                 own. Its operator can see them. This is the same as disclosing `previews`.
             yes: sign the batch even if it looks like a mistake, such as a folder with `fake/` and `real/`. This
@@ -575,8 +577,10 @@ class AsyncNodeClient:
         confirmations = confirmations_of(wait, timeout_seconds)
         request = SubmitRequest(
             disclose=disclosed_kinds(disclose) | disclosed_kinds("previews" if keep_references else ()),
+            publish_labels=publish_labels,
             yes=yes,
             images=Path(images) if isinstance(images, os.PathLike) else images,
+            is_named=True,
             private=private,
             encrypt=encrypt,
             unpublished=unpublished,
@@ -631,6 +635,7 @@ class AsyncNodeClient:
 
         request = SubmitRequest(
             images=Path(images) if isinstance(images, os.PathLike) else images,
+            is_named=True,
             private=private,
             encrypt=encrypt,
             unpublished=unpublished,

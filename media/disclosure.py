@@ -33,7 +33,7 @@ class Disclosure(StrEnum):
     METADATA = "metadata"
     """Positions, cameras' owners and serial numbers, contact details and previews of other images."""
     SEED = "seed"
-    """The images of a private batch whose seed can be guessed or is public."""
+    """The images of a private batch whose seed can be guessed, is public, or would become public."""
     PREVIEWS = "previews"
     """Small copies of unpublished images, for a node that is not the author's own."""
     UNFILTERED = "unfiltered"

@@ -126,7 +126,7 @@ def submit_request(
 
 def _submit_arguments(request: SubmitRequest) -> list[str]:
     """Return the arguments with which `submit` registers a produced folder as `request` would."""
-    flags = {"--encrypt": request.encrypt, "--no-objects": not request.upload}
+    flags = {"--private": request.private, "--encrypt": request.encrypt, "--no-objects": not request.upload}
     words = ["submit", "--batch", str(request.images), "--key", request.key_name, *request.node_options]
     return [*words, *(flag for flag, is_set in flags.items() if is_set)]
 

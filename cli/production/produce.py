@@ -179,8 +179,7 @@ def _produce_once(
         say_seed_file(producer, batch)
         sizes = cluster_sizes(out)
         if submit:
-            # The folder records whether the batch is private.
-            request = replace(request, images=out, private=False)
+            request = replace(request, images=out)
             receipt = submit_request(request, target, said=said, is_just_produced=True)
         print_batch(producer, batch, receipt, warnings, cluster_sizes=sizes, as_json=as_json, verbose=verbose)
         if receipt is not None and wait is Wait.FINAL:

@@ -80,7 +80,14 @@ if TYPE_CHECKING:
             "--skip-damaged",
         ],
         "Your own data set": ["--publish-folder", "--ask", "--register", "--attach", "--terms", "--yes"],
-        "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects", "--disclose"],
+        "Privacy": [
+            "--unpublished",
+            "--private",
+            "--encrypt",
+            "--no-objects",
+            "--disclose",
+            "--publish-labels",
+        ],
         "Model": ["--model", "--model-version", "--model-weights"],
         "Node": ["--upload-only", "--api", "--timeout", "--passphrase-file", "--verbose"],
     },
@@ -172,6 +179,11 @@ if TYPE_CHECKING:
     help="Read and check the batch without signing or sending it. With --verbose, list every path.",
 )
 @disclose_option
+@click.option(
+    "--publish-labels",
+    is_flag=True,
+    help="When --disclose withheld publishes a private batch, let your node serve your own labels too.",
+)
 @yes_option
 @model_options
 @api_option
@@ -214,7 +226,9 @@ def submit(
     from facechain.client.submitting.outbox.batch_index import BatchIndex
 
     _refuse_arguments(has_batch=batch is not None)
-    request = SubmitRequest(images=batch or (), upload=not no_objects, wait=int(wait), yes=yes, **choices)
+    request = SubmitRequest(
+        images=batch or (), is_named=True, upload=not no_objects, wait=int(wait), yes=yes, **choices
+    )
     if upload_only:
         from .upload_copy import upload_files
 
@@ -306,6 +320,7 @@ def _check_mode(
             advice=Step("to see what would be sent, run ", Command("facechain outbox list")),
         )
     given = {"replaces": replaces, "model": request.model, "title": request.title, "terms": request.terms}
+    given["publish-labels"] = "" if request.publish_labels else None
     for name, value in given.items():
         if resume and value is not None:
             raise UsageError(

@@ -6,10 +6,17 @@ of the model. A model is rejected if the images' C2PA manifests name a different
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import UsageError
-from facechain.consensus.audit.model_terms import TERMS, added_terms, authors_terms, joined_terms
+from facechain.consensus.audit.model_terms import (
+    CELEBA_TERMS,
+    FROM_PORTRAITS_TERMS,
+    TERMS,
+    added_terms,
+    authors_terms,
+    joined_terms,
+)
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_STAGE_DETAILS, MAX_VALUE_BYTES
@@ -23,6 +30,8 @@ if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
 
     from .batch_reader import BatchFolder
+
+_BUILT_IN_TERMS: Final = (CELEBA_TERMS, FROM_PORTRAITS_TERMS, PORTRAITS_TERMS)
 
 
 def with_title(folder: BatchFolder, title: str | None) -> BatchFolder:
@@ -127,15 +136,25 @@ def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
     return _with_terms(folder, terms)
 
 
-def with_inherited(folder: BatchFolder, *, title: str | None, terms: str | None) -> BatchFolder:
+def with_inherited(
+    folder: BatchFolder, *, title: str | None, terms: str | None, stated: str | None
+) -> BatchFolder:
     """Return the batch with the title and the terms of its earlier version, unless its own records state others.
 
-    A batch with a generator of its own inherits only what the author stated, and not a built-in generator's terms.
+    The terms that are `stated` now, even empty ones, replace those that the author stated before. The earlier
+    generator's terms stay with bare images, whereas a batch with a generator of its own has that one's.
     """
     details = {stage.label: stage.details for stage in folder.stages}
     own = dict(details.get(folder.model or "", ())).get(TERMS)
-    if own or has_fixed_terms(folder):
-        terms = None if _stated_by_author(own) else _stated_by_author(terms)
+    if (
+        own
+        or has_fixed_terms(folder)
+        or any(item.stage_type is StageType.GENERATION for item in folder.stages)
+    ):
+        folder = with_terms(folder, stated or None)
+        terms = _stated_by_author(terms) if stated is None and not _stated_by_author(own) else None
+    elif stated is not None:
+        terms = joined_terms(next(filter((terms or "").startswith, _BUILT_IN_TERMS), None), stated.strip())
     if terms is not None and folder.model in {None, *details}:  # a model that is on the chain cannot get any
         folder = _with_terms(folder, terms)
     has_title = title_in(details.get(folder.clustering or "", ())) is not None
@@ -152,7 +171,10 @@ def _with_terms(folder: BatchFolder, terms: str) -> BatchFolder:
         own = next((dict(stage.details).get(TERMS) for stage in stages if stage.label == label), None)
         text = joined_terms(own, terms.strip()) or ""
         if not (terms.strip() and terms.isprintable() and len(text.encode()) <= MAX_VALUE_BYTES):
-            raise UsageError(f"the terms must be a single line of text, at most {MAX_VALUE_BYTES} bytes long")
+            raise UsageError(
+                f"the terms must be a single line of text, at most {MAX_VALUE_BYTES} bytes long",
+                advice="state them with --terms, and leave room for those of the generator",
+            )
         stages, marked = mark_terms(stages, label, text)
         model = model or marked
     return replace(folder, stages=stages, model=model)

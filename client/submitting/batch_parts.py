@@ -2,16 +2,20 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from facechain.client.base.errors import NotFoundError
 from facechain.client.base.responses import Fields
+from facechain.consensus.audit.privacy_claims import DescribedStage
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.statement import Statement
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
+
+_STAGES_TO_GENERATION: Final = 4
 
 
 async def all_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
@@ -53,3 +57,22 @@ async def stage_details(
     payload = None if named is None else (await client.statement(named)).content.get("payload")
     details = payload.get("details") if isinstance(payload, dict) else None
     return tuple((name, str(value)) for name, value in details.items()) if isinstance(details, dict) else ()
+
+
+async def stage_at(client: NodeApi, stage_id: str | None) -> DescribedStage | None:
+    """Return the stage with this id in hex, or None if there is no id or the node has pruned the stage."""
+    with suppress(KeyError, TypeError, ValueError):
+        if stage_id is not None:
+            return DescribedStage.of((await client.statement(bytes.fromhex(stage_id))).content["payload"])
+    return None
+
+
+async def generation_at(client: NodeApi, stage_id: object) -> dict[str, str]:
+    """Follow a clustering stage back to its generation stage. Return those details, or none if the node shows none."""
+    with suppress(NotFoundError, LookupError, TypeError, ValueError):
+        for _ in range(_STAGES_TO_GENERATION):
+            stage: Any = (await client.statement(bytes.fromhex(str(stage_id)))).content["payload"]
+            if stage["stage_type"] == StageType.GENERATION.label:
+                return {name: str(value) for name, value in dict(stage["details"]).items()}
+            stage_id = stage["inputs"][0]
+    return {}

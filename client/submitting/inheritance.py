@@ -4,9 +4,11 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from facechain.client.base.asyncio_bridge import in_thread
 from facechain.consensus.audit.batch_versions import predecessor_in
 
-from .replaced_version import find_earlier, with_files
+from .late_publication import as_published
+from .replaced_version import find_earlier, with_files, with_model_terms
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -34,11 +36,11 @@ async def read_version(
             return request
         earlier = await find_earlier(client, outbox, batch)
         earlier.check_form(is_folder=is_folder)
-        return replace(request, earlier=await with_files(client, earlier))
+        return replace(request, earlier=await with_files(client, await with_model_terms(client, earlier)))
 
     is_read_folder = getattr(request.images, "file_list", None) is not None
     completed = await inheriting(request.replaces, is_folder=request.publish_folder or is_read_folder)
-    folder = await read(completed)
+    folder = await in_thread(as_published, outbox, await read(completed), request)
     if request.replaces is None:  # a produced folder names its predecessor itself
         details = [
             item for stage in folder.stages if stage.label == folder.clustering for item in stage.details

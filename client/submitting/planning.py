@@ -169,9 +169,8 @@ def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> 
     folder = with_model(replace(folder, stages=stages), model)
     if (earlier := request.earlier) is None:
         folder = with_terms(folder, request.terms)
-    else:  # empty terms only keep the earlier ones from being inherited
-        terms = earlier.terms if request.terms is None else None
-        folder = with_inherited(with_terms(folder, request.terms or None), title=earlier.title, terms=terms)
+    else:
+        folder = with_inherited(folder, title=earlier.title, terms=earlier.terms, stated=request.terms)
     folder = with_title(folder, request.title)
     if folder.file_list is not None:
         is_withheld = request.is_private or request.unpublished or not folder.public

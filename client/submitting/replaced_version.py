@@ -13,14 +13,14 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.outbox.batch_index import BatchIndex
-from facechain.consensus.audit.model_terms import TERMS
+from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
+from facechain.consensus.audit.model_terms import image_terms
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.title import safe_title, title_in
 
-from .batch_parts import stage_details
+from .batch_parts import generation_at, stage_at, stage_details
 from .predecessor import find_predecessor
 
 if TYPE_CHECKING:
@@ -38,6 +38,7 @@ class EarlierVersion:
     details: Sequence[tuple[str, str]] = ()
     """The details of its clustering stage."""
     terms: str | None = None
+    """Its terms of use, as an audit reports them."""
     saved: OutboxBatch | None = None
     files: FileList | None = None
     """Its file list, if it has one that could be read."""
@@ -70,12 +71,14 @@ async def find_earlier(client: NodeApi | None, outbox: Outbox, batch: bytes) -> 
     first = (await find_predecessor(client, outbox, batch)).first_part
     if not (header := (await client.statement(first)).content.get("batch")):
         return EarlierVersion(first_part=first)
-    model = await stage_details(client, header, "model")
+    model = await stage_at(client, header.get("model"))
     return EarlierVersion(
         first_part=first,
-        publication=Publication.of(public=Fields.of("batch", header).flag("public"), model_details=model),
+        publication=Publication.of(
+            public=Fields.of("batch", header).flag("public"), model_details=model.details if model else ()
+        ),
         details=await stage_details(client, header, "clustering"),
-        terms=dict(model).get(TERMS),
+        terms=image_terms(model, await generation_at(client, header.get("clustering"))),
     )
 
 
@@ -89,17 +92,22 @@ def _in_outbox(outbox: Outbox, batch: bytes) -> EarlierVersion | None:
                 saved.path.glob("part-*.statement")
             ):  # it only reused a registration, which may state more
                 continue
-            model = dict(
-                item for stage in draft.stages if stage.label == draft.model for item in stage.details
-            )
             return EarlierVersion(
                 first_part=bytes.fromhex(parts[0]),
                 publication=draft.publication,
                 details=draft.batch_details,
-                terms=model.get(TERMS),
+                terms=draft.terms,
                 saved=saved,
             )
     return None
+
+
+async def with_model_terms(client: NodeApi | None, earlier: EarlierVersion) -> EarlierVersion:
+    """Add the terms to a version from the outbox whose model only the node can describe."""
+    if earlier.saved is None or not (draft := await in_thread(earlier.saved.draft)).has_earlier_model:
+        return earlier
+    model = None if client is None else await stage_at(client, draft.model)
+    return replace(earlier, terms=image_terms(model, generation_of(draft)))
 
 
 async def with_files(client: NodeApi | None, earlier: EarlierVersion) -> EarlierVersion:

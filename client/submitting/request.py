@@ -20,6 +20,8 @@ class SubmitRequest:
     """Which images to register, and how. `AsyncNodeClient.submit` explains the fields that have its arguments' names."""
 
     images: Path | bytes | Iterable[Path | bytes] | BatchFolder = ()
+    is_named: bool = False
+    """Whether the author passed the images to `submit`. A producer or an upload over HTTP never publishes a private batch."""
     skip_damaged: bool = False
     publish_folder: bool = False
     attach: Sequence[str] = ()
@@ -33,6 +35,7 @@ class SubmitRequest:
     private: bool = False
     encrypt: bool = False
     unpublished: bool = False
+    publish_labels: bool = False
     upload: bool = True
     wait: int = 0
     disclose: frozenset[str] = frozenset()
@@ -51,7 +54,15 @@ class SubmitRequest:
 
     def __post_init__(self) -> None:
         """Refuse a value of the wrong type, which the outbox could not read back, or which would count as true."""
-        for name in ("skip_damaged", "publish_folder", "private", "encrypt", "unpublished", "upload"):
+        for name in (
+            "skip_damaged",
+            "publish_folder",
+            "publish_labels",
+            "private",
+            "encrypt",
+            "unpublished",
+            "upload",
+        ):
             if not isinstance(value := getattr(self, name), bool):
                 raise UsageError(f"{name} must be True or False, not {value!r}")
         for name in ("title", "terms"):

@@ -44,13 +44,14 @@ from facechain.node.repair_advice import command_in
 
 from .delivery import BatchDelivery, Progress
 from .inheritance import read_version
+from .late_publication import with_published_labels
 from .likely_mistakes import (
     LikelyMistake,
     likely_mistakes,
     refuse_unconfirmed,
     with_warnings,
 )
-from .planning import draft_batch, read_request
+from .planning import draft_batch, draft_of, read_request
 from .predecessor import UnknownPredecessorError
 from .request import SubmitRequest
 from .reuse import keys_back_to_author
@@ -142,6 +143,9 @@ class Submitter:
         elif not request.yes:
             refuse_unconfirmed(mistakes)
         folder = with_warnings(folder, mistakes)
+        if request.publish_labels:
+            folder = await in_thread(with_published_labels, self.outbox, folder, request)
+            draft = draft_of(folder, request)
         submitter = self
         if not self.lineage and (lineage := await keys_back_to_author(self.client, folder, draft)):
             submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])

@@ -12,6 +12,7 @@ from facechain.consensus.enums_and_permissions import StageType
 if TYPE_CHECKING:
     from .batch_evidence import RegisteredBatch
     from .extract_provenance import Provenance
+    from .privacy_claims import StageLike
 
 TERMS: Final = "terms"
 """The detail of a training stage that states on which terms the model and its images may be used."""
@@ -107,19 +108,20 @@ def added_terms(terms: str) -> str | None:
     return terms.partition(_ALSO_STATES)[2] or None
 
 
-def image_terms(of_model: str | None, generation: Mapping[str, str]) -> str | None:
-    """Return the terms of use of images, given those of the model that they name and their generation stage's details.
+def image_terms(model: StageLike | None, generation: Mapping[str, str]) -> str | None:
+    """Return the terms of use of images, given the model that they name and their generation stage's details.
 
-    The terms of the generator that made them come first, whichever model the author names.
+    Submissions, audits, cards and pages all ask this function. The terms of the generator that made the images come
+    first, whichever model the author names.
     """
+    of_model = None if model is None else model_terms(model.artifact.hex(), dict(model.details))
     return joined_terms(model_terms(generation.get("checkpoint_sha256"), generation), of_model)
 
 
 def registered_terms(provenance: Provenance) -> str | None:
     """Return the terms of use of a registered image, or None if its registration leaves them open."""
     model = provenance.model
-    of_model = None if model is None else model_terms(model.stage.artifact.hex(), dict(model.stage.details))
-    return image_terms(of_model, generation_details(provenance))
+    return image_terms(None if model is None else model.stage, generation_details(provenance))
 
 
 def batch_terms(batch: RegisteredBatch) -> str | None:

@@ -144,7 +144,8 @@ class DescribedStage:
     def of(cls, content: Mapping[str, Any]) -> Self:
         """Raises KeyError, TypeError or ValueError if `content` describes no stage."""
         details = tuple((str(key), str(text)) for key, text in dict(content["details"]).items())
-        return cls(artifact=bytes.fromhex(content["artifact"]), details=details)
+        artifact = content["artifact"]  # a node reports zeros as null
+        return cls(artifact=bytes(32) if artifact is None else bytes.fromhex(artifact), details=details)
 
 
 def data_commitment(stages: Iterable[StageLike]) -> bytes | None:

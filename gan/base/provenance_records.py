@@ -197,7 +197,7 @@ def terms_of(training: StageRecord | None) -> str | None:
 def recorded_terms(stages: Sequence[StageRecord]) -> str | None:
     """Return the terms of use of the images that have these records, or None if they leave them open."""
     generation = (dict(record.details) for record in stages if record.stage_type is StageType.GENERATION)
-    return image_terms(terms_of(training_record(stages)), next(generation, {}))
+    return image_terms(training_record(stages), next(generation, {}))
 
 
 def stages_document(stages: Sequence[StageRecord]) -> dict[str, object]:

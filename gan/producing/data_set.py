@@ -3,10 +3,10 @@
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from facechain.consensus.audit.batch_versions import REPLACES_DETAIL
-from facechain.consensus.base.hashing import sha256, tagged_hash
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.json_files import canonical_json
@@ -19,16 +19,12 @@ from facechain.gan.base.provenance_records import (
 from facechain.gan.models.generators.generation import image_name
 from facechain.gan.producing.existing_images.folder_labels import SOURCE
 from facechain.gan.producing.existing_images.image_folder import ImageFolder
-from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
-from facechain.media.dataset.label_digest import LabelHashes
+from facechain.media.dataset.label_commitment import commit_to_labels
 from facechain.media.dataset.layout import (
     BATCH_FILE,
-    HASHES_FILE,
     IMAGES,
-    METADATA_FILE,
-    PUBLISHED_LABELS_FILE,
 )
 from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
 from facechain.media.dataset.published_labels import PublishedLabels
@@ -128,20 +124,9 @@ def _commit_to_labels(
     secret: bytes,
     publish: bool,
 ) -> tuple[BatchFacts, tuple[str, ...]]:
-    # The same author, images and labels give the same salt, so a batch that is produced twice is registered once.
-    table_hash = sha256((folder / METADATA_FILE).read_bytes())
-    salt = tagged_hash("facechain/label-salt/v1", secret, images_hash, table_hash)
-    published, details = tuple[str, ...](), dict[str, str]()
-    if publish:
-        published, data = _published(columns, indices, tagged_hash("facechain/published-salt/v1", salt))
-        if published:
-            (folder / PUBLISHED_LABELS_FILE).write_bytes(data)
-            details = RecordedFile.of(data).details()
-            # Another digest gives the batch its own registration, even if it has one without published labels.
-            salt = tagged_hash("facechain/label-salt/v1", salt)
-    hashes = LabelHashes.of(rows, list(columns), salt)
-    (folder / HASHES_FILE).write_bytes(hashes.encode())
-    return _with_details(facts, details | hashes.details()), published
+    encode = partial(_published, columns, indices) if publish else None
+    details, published = commit_to_labels(folder, rows, list(columns), (secret, images_hash), encode)
+    return _with_details(facts, details), published
 
 
 def _meanings(columns: Mapping[str, Column], options: BatchOptions) -> dict[str, str]:

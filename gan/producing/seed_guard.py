@@ -12,7 +12,7 @@ from typing import Final
 
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.base.errors import ConfigError
-from facechain.media.dataset.seed_store import UNKNOWN_USE, SeedStore, SeedUse, has_private_batch
+from facechain.media.dataset.seed_store import UNKNOWN_USE, SeedStore, SeedUse, private_batches
 
 from .producer import Producer
 
@@ -72,7 +72,7 @@ class SeedGuard:
         submitted = [] if self.is_drawn else list(self.producer.settings.submitted_uses(commitment))
         is_known = self.seeds.has(self.seed) or bool(submitted)
         if options.first and not is_known:
-            if has_private_batch(out.parent, commitment):  # a private batch may have no seed file
+            if any(private_batches(out.parent, commitment)):  # a private batch may have no seed file
                 raise self.error([UNKNOWN_USE])
             if not self.seeds.uses(self.seed):
                 self.producer.settings.messages.warn(

@@ -31,6 +31,8 @@ NESTING_MAX: Final = 16
 
 _FILE_KEY: Final = re.compile(r"file_names?$")
 """Matches the names whose values `datasets` opens as files, at any depth."""
+_SOURCE: Final = re.compile(r"(source_)*source")
+"""Matches the columns with the names of the author's files."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,8 +46,12 @@ class PublishedLabels:
 
     @classmethod
     def of(cls, stems: Sequence[str], columns: Mapping[str, Sequence[object]], salt: bytes) -> Self:
-        """Take those `columns` that are plain data. Each has a value for each of the images `stems`."""
-        kept = {name: values for name, values in columns.items() if _is_plain_data(name, values)}
+        """Take those `columns` that are plain data, except for `source`. Each has a value for each of the images `stems`."""
+        kept = {
+            name: values
+            for name, values in columns.items()
+            if _is_plain_data(name, values) and not _SOURCE.fullmatch(name)
+        }
         rows = {stem: [values[place] for values in kept.values()] for place, stem in enumerate(stems)}
         return cls(salt=salt.hex(), columns=tuple(kept), rows=rows)
 

@@ -14,7 +14,7 @@ Files are named by the seed's commitment, which is also in the batch's generatio
 import errno
 import json
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -186,11 +186,10 @@ class SeedStore:
             make_folders(folder, mode=0o700)
 
 
-def has_private_batch(parent: Path, commitment: bytes) -> bool:
-    """Return whether a batch folder in `parent` is private, and has the seed with this commitment."""
+def private_batches(parent: Path, commitment: bytes) -> Iterator[Path]:
+    """Yield the batch folders in `parent` that are private, and have the seed with this commitment."""
     for folder in parent.glob("*"):
         with suppress(OSError, ExplainedError, KeyError, TypeError, ValueError):
             batch = read_batch_file(folder / BATCH_FILE)
             if not batch.is_public and commitment.hex() in batch.details("seed_commitment"):
-                return True
-    return False
+                yield folder

@@ -40,6 +40,7 @@ class Finding(StrEnum):
     MEASURED_STAGES = auto()
     TYPED_SEED = auto()
     PUBLIC_SEED = auto()
+    SHARED_SEED = auto()
     WITHHELD = auto()
     WITHHELD_VERSION = auto()
 
@@ -137,6 +138,10 @@ RULES: Final[Mapping[str, Rule]] = {
     Finding.PUBLIC_SEED: Rule(
         Disclosure.SEED, Reach.PRIVATE, f"the seed of {{names}} is already public{_REMAKE}",
         _NEW_SEED, change={"--seed": LEAVE_OUT, "--first": LEAVE_OUT}),
+    Finding.SHARED_SEED: Rule(
+        Disclosure.SEED, Reach.NOT_PRIVATE,
+        "the batch's seed would let anyone with the generator make the images of another private batch: {names}",
+        "keep this batch private until you can publish both", "--private"),
     Finding.WITHHELD: Rule(
         Disclosure.WITHHELD, Reach.NOT_PRIVATE, "these images would become more public: {names}",
         "leave those images out"),

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.anonymization_review_claims import describe_review
 from facechain.consensus.audit.model_terms import image_terms, model_terms
-from facechain.consensus.audit.privacy_claims import compared_with
+from facechain.consensus.audit.privacy_claims import DescribedStage, compared_with
 from facechain.consensus.base.display import counted, duration_text, size_text, time_text
 from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
 from facechain.media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
@@ -52,7 +52,8 @@ def terms_of_use(stage: object) -> str | None:
 
 def batch_terms(model: object, provenance: Mapping[str, Any]) -> str | None:
     """Return the terms of use of a batch's images, from the model that it names and the rest of its provenance."""
-    return image_terms(terms_of_use(model), generation_details(provenance))
+    stage = DescribedStage.of(model) if isinstance(model, Mapping) and "details" in model else None
+    return image_terms(stage, generation_details(provenance))
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:

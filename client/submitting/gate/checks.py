@@ -18,6 +18,7 @@ from .candidate import Candidate, is_kept_back
 from .earlier_version import in_version
 from .guessable_seeds import in_seed
 from .refusal import DisclosureRefusedError, PixelsErasedError
+from .shared_seeds import in_shared_seed
 from .training_faces import filtering_advice, in_generator
 from .withheld_pixels import in_withheld
 
@@ -54,6 +55,7 @@ async def pass_gate(batch: Candidate) -> Clearance:
     refused = refusals(facts, waived)
     asking = (
         (Disclosure.SEED, in_seed),
+        (Disclosure.SEED, in_shared_seed),
         (Disclosure.WITHHELD, in_withheld),
         (Disclosure.WITHHELD, in_version),
     )

@@ -5,30 +5,43 @@ A node is asked by the seed's commitment, so it never learns a seed that stays p
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 from facechain.client.base.api_tokens import ask_node, moved_token
-from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError
+from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.responses import Fields
-from facechain.consensus.enums_and_permissions import StageType
+from facechain.client.batch.batch_reader import read_produced_file
+from facechain.client.submitting.batch_parts import generation_at
 from facechain.consensus.statement import seed_commitment
+from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
+from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.secret_files import OwnSecrets
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.disclosure import Disclosure
 from facechain.media.privacy.image_index import Fact
+from facechain.system.errors import ExplainedError
 
 from .batch_index import BatchIndex, generation_of
-from .store import Outbox
+from .store import Draft, Outbox
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.image_records import Records
     from facechain.system.data_dir import DataDir
 
-_STAGES_TO_GENERATION: Final = 4
-
 
 def last_index(records: Records) -> int:
     return max((record.generator_index for record in records), default=0)
+
+
+def is_published_late(draft: Draft) -> bool:
+    """Return whether a draft publishes a batch that was produced as a private one. The gate then judges its seed."""
+    if draft.public and Disclosure.WITHHELD in draft.disclose and (folder := draft.folder) is not None:
+        with suppress(ExplainedError, ClientError, OSError, KeyError):
+            return not parse_batch_file(
+                read_produced_file(folder, BATCH_FILE, FILE_BYTES_MAX), BATCH_FILE
+            ).is_public
+    return False
 
 
 def uses_in_outbox(outbox: Outbox, commitment: bytes, network: bytes | None = None) -> list[SeedUse]:
@@ -75,18 +88,7 @@ async def uses_at_node(client: NodeApi, commitment: bytes) -> list[SeedUse]:
         return [SeedUse.of({}, 0, public=True)]
     return [
         SeedUse.of(
-            await _generation_at(client, batch.get("clustering")), last, public=bool(batch.get("public"))
+            await generation_at(client, batch.get("clustering")), last, public=bool(batch.get("public"))
         )
         for batch, last in batches
     ]
-
-
-async def _generation_at(client: NodeApi, stage_id: object) -> dict[str, str]:
-    """Follow a clustering stage back to its generation stage. Return those details, or none if the node shows none."""
-    with suppress(NotFoundError, LookupError, TypeError, ValueError):
-        for _ in range(_STAGES_TO_GENERATION):
-            stage: Any = (await client.statement(bytes.fromhex(str(stage_id)))).content["payload"]
-            if stage["stage_type"] == StageType.GENERATION.label:
-                return {name: str(value) for name, value in dict(stage["details"]).items()}
-            stage_id = stage["inputs"][0]
-    return {}

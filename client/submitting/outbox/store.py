@@ -37,7 +37,7 @@ from facechain.client.base.errors import CheckFailedError, RefusedError
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.client.batch.provenance_stages import read_stage_list
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
-from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.audit.model_terms import image_terms
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
@@ -218,9 +218,8 @@ class Draft:
         if self.has_earlier_model:
             return None
         model = next((stage for stage in self.stages if stage.label == self.model), None)
-        of_model = None if model is None else model_terms(model.artifact.hex(), dict(model.details))
         generations = (stage.details for stage in self.stages if stage.stage_type is StageType.GENERATION)
-        return image_terms(of_model, dict(next(generations, ())))
+        return image_terms(model, dict(next(generations, ())))
 
     @property
     def can_regenerate(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Final
 
 from facechain.consensus.audit.batch_versions import version_key, version_number
 from facechain.consensus.audit.combine_registrations import Result
-from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.audit.model_terms import image_terms
 from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.consensus.payloads import Stage
@@ -195,9 +195,7 @@ class DataSetReader:
 
     def terms(self, header: BatchHeader) -> str | None:
         """Return the terms of use of a batch's images, or None if its registration leaves them open."""
-        model = self.model(header)
-        of_model = None if model is None else model_terms(model.artifact.hex(), dict(model.details))
-        return image_terms(of_model, self.generation_details(header))
+        return image_terms(self.model(header), self.generation_details(header))
 
     def generation_details(self, header: BatchHeader) -> dict[str, str]:
         """Return the details of the stage that generated a batch. They are empty if there is none."""

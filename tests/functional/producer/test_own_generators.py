@@ -88,6 +88,9 @@ def test_only_filtered_faces_are_published(said):
     assert "filter" in labels_of("lost")
     assert "--private" in first_command(said(f"{PRODUCE} --out bare --filter none", 5))
     said(f"{PRODUCE} --out bare --filter none --disclose unfiltered")
+    said(f"{PRODUCE} --out embargoed --filter none --private --disclose unfiltered")
+    assert "it had no filter" in said("submit --batch embargoed --key sam --disclose withheld --yes", 5)
+    assert "PUBLISHED" in said("submit --batch embargoed --key sam --wait 1 --disclose withheld,unfiltered")
 
 
 def first_command(text):

@@ -1,5 +1,6 @@
 """A new version keeps the title, the terms and the attachments of the earlier one, unless its command states others."""
 
+import json
 import shutil
 from pathlib import Path
 
@@ -7,6 +8,8 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import NodeClient, RefusedError
+from facechain.consensus.audit.model_terms import CELEBA_TERMS
+from facechain.media.dataset.card import PORTRAITS_TERMS
 from facechain.node.keys.keystore import Keystore
 from support.chain import PRODUCER, SUBMITTER
 from support.cluster_charts import skip_cluster_files
@@ -123,6 +126,50 @@ def test_produced_version_inherits_the_authors_terms_but_no_other_generators(fir
     write_tree("other", {"0.png": image(20), "1.png": image(21)})
     output(capsys, *produce, "--out", "b", "--images", "other", "--model", "Mine", "--replaces", portraits)
     assert newest_terms(capsys) == "Research only"
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+@pytest.mark.parametrize("has_earlier_model", [False, True])
+def test_bare_images_keep_the_terms_of_the_earlier_generators_ancestor(
+    capsys, data_dir, monkeypatch, has_outbox, has_earlier_model
+):
+    skip_cluster_files(monkeypatch)
+    write_tree("faces", {f"{number}.png": image(number) for number in range(3)})
+    output(
+        capsys,
+        "produce",
+        "--images",
+        "faces",
+        "--model",
+        "m",
+        "--cluster-by",
+        "pixels",
+        "--out",
+        "v1",
+        "--no-submit",
+    )
+    batch = json.loads(Path("v1/batch.json").read_text())
+    batch["stages"][0]["details"] = sorted([*batch["stages"][0]["details"], ["trained_from", "celeba-32"]])
+    Path("v1/batch.json").write_text(json.dumps(batch))
+    receipt = output(capsys, "submit", "--batch", "v1", *SIGNED)
+    if has_earlier_model:
+        source = ("--images", "faces", "--count", "2", "--model-statement", receipt["stages"][0]["id"])
+        receipt = output(capsys, "produce", *source, "--cluster-by", "pixels", "--out", "more", *SIGNED)[
+            "receipt"
+        ]
+    link = receipt["link"]
+    also = f"{CELEBA_TERMS}; the author also states: Cite us"
+    steps = [((), CELEBA_TERMS), (("--terms", "Cite us"), also), ((), also), (("--terms", ""), CELEBA_TERMS)]
+    for options, terms in steps:
+        if not has_outbox:
+            shutil.rmtree(data_dir / "outbox")
+        version = ("submit", "--batch", "faces", *SIGNED, "--replaces", link, *options)
+        assert output(capsys, *version, "--dry-run")["terms"] == terms
+        link = output(capsys, *version)["link"]
+        assert newest_terms(capsys) == terms
+        assert output(capsys, "audit", "faces/0.png")["claims"][-1]["story"]["terms"] == terms
+    output(capsys, "produce", "--count", "2", *SIGNED, "--out", "portraits", "--replaces", link)
+    assert newest_terms(capsys) == PORTRAITS_TERMS
 
 
 def test_strangers_attachment_does_not_keep_a_batch_from_being_removed(capsys, data_dir):

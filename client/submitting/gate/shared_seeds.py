@@ -1,0 +1,71 @@
+"""Finds the other private batches whose images anyone could generate once a private batch is published with its seed."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.batch.batch_reader import read_produced_file
+from facechain.client.batch.parallel_hashing import IMAGES_MAX
+from facechain.client.submitting.outbox.batch_index import generation_of
+from facechain.client.submitting.outbox.seed_uses import (
+    is_published_late,
+    last_index,
+    uses_at_node,
+    uses_in_outbox,
+)
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.image_records import RECORD_BYTES, Records
+from facechain.consensus.statement import seed_commitment
+from facechain.media.dataset.layout import RECORDS_FILE
+from facechain.media.dataset.seed_store import SeedStore, SeedUse, private_batches
+from facechain.media.privacy.rules import Facts, Finding
+from facechain.system.data_dir import DataDir
+from facechain.system.errors import FileRejected
+
+if TYPE_CHECKING:
+    from facechain.client.submitting.outbox.store import Draft
+
+    from .candidate import Candidate
+
+
+async def in_shared_seed(batch: Candidate) -> Facts:
+    draft = batch.draft
+    if draft is None or draft.seed is None or not await in_thread(is_published_late, draft):
+        return Facts(found={})
+    at_node: list[SeedUse] = []
+    try:
+        if batch.client is not None:
+            at_node = await uses_at_node(batch.client, seed_commitment(draft.seed))
+    except ClientError:
+        if not await in_thread(_revealed, batch, draft, draft.seed, at_node):
+            raise
+    return Facts(found={Finding.SHARED_SEED: await in_thread(_revealed, batch, draft, draft.seed, at_node)})
+
+
+def _revealed(batch: Candidate, draft: Draft, seed: bytes, at_node: Sequence[SeedUse]) -> list[str]:
+    """Name the submitted batches that have other images, or else any batches that have other people."""
+    commitment, outbox, folder = seed_commitment(seed), batch.outboxes[-1], Path(draft.path)
+    submitted = [*at_node, *uses_in_outbox(outbox, commitment, draft.network)]
+    if any(use.public for use in submitted):
+        return []
+    pixels, names = {digest for digest, _ in batch.images}, set[str]()
+    for saved, other in batch.indexes[-1].with_any([commitment]):
+        with suppress(CheckFailedError, OSError):
+            if not other.public and not pixels.issuperset(saved.records().pixel_hashes()):
+                names.add(other.source)
+    own = SeedUse.of(generation_of(draft), last_index(_records_in(folder)), public=True)
+    uses = SeedStore(folder=DataDir(root=outbox.data_dir).seeds).revealed_by(own, seed, submitted)
+    for beside in private_batches(folder.parent, commitment) if uses else ():
+        with suppress(ClientError, DecodeError, FileRejected):
+            if not pixels.issuperset(_records_in(beside).pixel_hashes()):
+                names.add(str(beside))
+    return sorted(
+        names or {f"the one with the people {use.first_person} to {use.next_person - 1}" for use in uses}
+    )
+
+
+def _records_in(folder: Path) -> Records:
+    return Records(read_produced_file(folder, RECORDS_FILE, RECORD_BYTES * IMAGES_MAX))
