@@ -70,7 +70,8 @@ class ReportedError(Exception):
         if isinstance(step := vars(cls).get("advice"), AdviceText):
             cls.advice, cls._advice_step = str(step), step
 
-    if not TYPE_CHECKING:  # with a __setattr__, type checkers would accept any misspelt attribute
+    # With a __setattr__, type checkers would accept any misspelt attribute.
+    if not TYPE_CHECKING:  # pragma: no branch
 
         def __setattr__(self, name: str, value: object) -> None:
             if name == "advice" and isinstance(value, AdviceText):

@@ -8,9 +8,9 @@ import pytest
 
 from facechain.consensus.audit.absence_file import MAGIC, AbsenceFile, is_absence_file
 from facechain.consensus.audit.checkpoint_chain import SeenLink
-from facechain.consensus.audit.judgement import Result, TrustAnchorKind, TrustAnchors
+from facechain.consensus.audit.judgement import Result, TrustAnchorKind, TrustAnchors, other_network
 from facechain.consensus.audit.light_client import LightClient
-from facechain.consensus.audit.verify_absence import JudgedAbsence, judge_absence
+from facechain.consensus.audit.verify_absence import PIXEL_HASH_ONLY, JudgedAbsence, judge_absence
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import SealedHeader, seal_header
@@ -162,3 +162,17 @@ def test_other_files_are_refused() -> None:
         AbsenceFile.decode(b"FCPROOF\x00" + data[8:])
     with pytest.raises(DecodeError, match="expected 1, got 2"):
         AbsenceFile.decode(MAGIC + b"\x00\x02" + data[10:])
+
+
+def test_absence_of_a_bare_hash_speaks_only_of_pixel_hashes() -> None:
+    found = judge(linked()).for_bare_hash()
+    assert found.headline == "no image with this pixel hash is registered up to block 1"
+    assert found.reasons == (PIXEL_HASH_ONLY,)
+    unconfirmed = judge(plain())
+    assert unconfirmed.for_bare_hash().headline == unconfirmed.headline
+
+
+def test_proof_of_another_network_names_both() -> None:
+    other = judge(linked(), TrustAnchors(network_id=bytes(32))).other_network
+    assert other.text == f"comes from network {GENESIS.network_id.hex()}, but you trust network {'00' * 32}"
+    assert other_network(b"damaged", bytes(32), lambda _: True) is None

@@ -75,7 +75,12 @@ def test_an_unrecorded_review_counts_neither_as_checked_nor_as_free_of_faces():
 
 @pytest.mark.parametrize(
     "photographs, start",
-    [(9_000, "3,000 of 9,000 photographs"), (None, "6,000 photographs"), (10, "6,000 photographs")],
+    [
+        (9_000, "3,000 of 9,000 photographs"),
+        (None, "6,000 photographs"),
+        (10, "6,000 photographs"),
+        (6_000, "6,000 of 6,000 photographs"),
+    ],
 )
 def test_totals_count_the_unchecked_photographs_if_the_size_is_known_and_fits(photographs, start):
     record = ReviewRecord([("faces_kept", "7"), ("images_checked", "6000")])

@@ -15,6 +15,7 @@ from facechain.consensus.base.errors import DecodeError, ProofError
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import group_id
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_records, make_stage
+from support.registry import make_png
 from support.reinstated import RECORD, History
 from support.statements import reinstate, withdraw
 
@@ -154,3 +155,22 @@ def test_provenance_needs_the_blocks_of_its_statements():
     evidence = History().evidence()
     with pytest.raises(DecodeError, match="statement block"):
         read_provenance(replace(evidence, blocks=evidence.blocks[:1]))
+
+
+def test_shortcut_checks_the_path_of_each_record_in_full_and_incomplete_runs():
+    history = History(files=[make_png(number) for number in range(19)])
+    first = history.evidence(record=0)
+    shared = SharedProof.of(first, judge_claim(first, Subject(), anchors(history)))
+    for number in range(19):
+        evidence = history.evidence(record=number)
+        proof, pixels = evidence.encode(), read_provenance(evidence).record.pixel_hash
+        assert shared.check(proof, pixels).record_index == number
+        start = len(shared.around_record[0])
+        for at in range(start, proof.index(shared.around_record[1], start), 7):
+            assert shared.check(proof[:at] + bytes([proof[at] ^ 1]) + proof[at + 1 :], pixels) is None
+
+
+def test_part_can_be_a_key():
+    history = History()
+    first, again = (verified(history, part_at(history, 2)).parts[0] for _ in range(2))
+    assert {first: "found"}[again] == "found"

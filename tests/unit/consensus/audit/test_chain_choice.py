@@ -18,6 +18,7 @@ from facechain.consensus.audit.checkpoint_chain import SeenLink
 from facechain.consensus.audit.judgement import not_found
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.audit.revocation import Cause, Reason, Severity
 from facechain.consensus.audit.saved_headers import SavedHeaders
 from facechain.consensus.base.errors import RuleViolation
 from support.chain import ADMIN, STRANGER, ChainBuilder, make_genesis
@@ -130,3 +131,13 @@ def test_light_client_moves_to_the_checkpoint_and_no_work_moves_it_back():
     with pytest.raises(RuleViolation, match="height 3"):
         headers("fork", client=resumed)
     assert (resumed.tip.height, resumed.hash_at(FINAL)) == (9, auditor().seen.block_hash)
+
+
+def test_postponed_header_explains_why_evidence_is_unconfirmed():
+    postponed = Reason(
+        cause=Cause.UNVOUCHED, severity=Severity.CAUTION, text="block 8 is in the future", remedy="wait"
+    )
+    own = auditor(headers("true", 7), node=replace(NODE, postponed=postponed))
+    placed = place_evidence(evidence("true", 9, None), own)
+    assert placed.voucher is None
+    assert placed.reasons == (postponed,)

@@ -20,6 +20,7 @@ from facechain.consensus.audit.judgement import (
     judge,
     judge_copy,
 )
+from facechain.consensus.audit.lacking_blocks import without_pass
 from facechain.consensus.audit.light_client import LightClient
 from facechain.consensus.audit.not_found_reliability import Search
 from facechain.consensus.audit.proof_file_format import Evidence
@@ -34,6 +35,7 @@ from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, SUBMITTER, keys, make_genesis, make_stage, seed
 from support.light import active_blocks, proven
 from support.registry import Registered, make_image_batch, make_png, register
+from support.reinstated import RECORD, History
 from support.statements import revoke
 
 FILES = [make_png(number) for number in range(3)]
@@ -409,3 +411,28 @@ def test_a_withdrawn_model_speaks_against_its_own_claim() -> None:
     found = judge(claims(vouched(chain, (COPYIST, gone))), SUBJECT, NETWORK)
     assert [claim.result for claim in found.claims] == [Result.VERIFIED, Result.WITHDRAWN]
     assert found.result is Result.VERIFIED
+
+
+def test_node_that_lacks_blocks_turns_only_a_pass_into_cannot_tell() -> None:
+    found = without_pass(judge(claims(plain()), SUBJECT, NETWORK))
+    assert found.result is Result.CANNOT_TELL
+    assert found.headline.startswith("registered as AI-generated, but the node lacks blocks")
+    assert causes(found) == [Cause.NODE_BEHIND]
+    unconfirmed = judge(claims(plain()), SUBJECT, TrustAnchors())
+    assert without_pass(unconfirmed) == unconfirmed
+
+
+@pytest.mark.parametrize("is_similar, relation", [(True, "resembles"), (False, "carries the watermark of")])
+def test_unconfirmed_match_is_not_called_a_copy(is_similar, relation) -> None:
+    original = judge(claims(plain()), SUBJECT, NETWORK)
+    found = judge_copy(
+        original, "distance 4", search=None, gaps=(), is_confirmed=False, is_similar=is_similar
+    )
+    assert found.headline.startswith(f"{relation} registered image")
+
+
+def test_copy_of_a_withdrawn_image_says_so() -> None:
+    history = History()
+    history.mine(SUBMITTER, Retract(target=history.registered.batch.id, record=RECORD, reason=""))
+    headline = judge_copy(history.judge(), "distance 4", search=None, gaps=()).headline
+    assert "that one was registered as AI-generated, but" in headline

@@ -345,3 +345,16 @@ def test_golden_vectors() -> None:
         old = HeaderProof.decode(bytes.fromhex(row["proof"]))
         client.check_ancestor(old)
         assert (old.header.height, old.header.hash.hex()) == (row["height"], row["hash"])
+
+
+def test_copy_accepts_headers_without_changing_the_original() -> None:
+    builder = ChainBuilder(make_genesis())
+    client = line(builder, 2)
+    tip, copied, later = client.tip, client.copy(), proven(builder, builder.mine_many(2))
+    feed(copied, later)
+    assert copied.tip.hash == builder.tip.hash
+    assert client.tip == tip
+    assert client.at(3) is None
+    assert builder.tip.hash not in client.nodes
+    feed(client, later)
+    assert client.tip.hash == builder.tip.hash

@@ -44,3 +44,15 @@ def test_filter_claims_all_training_data_only_if_its_stage_does():
     assert claims.START_DATA in claims.compared_with(whole | {claims.REFERENCE_LACKS: claims.START_DATA})
     assert claims.compared_with({"reference": claims.FilterReference.PART}).startswith("only")
     assert "unknown" in claims.compared_with({})
+
+
+@pytest.mark.parametrize("text", ["", "small", "-1", "nan"])
+def test_unusable_epsilon_ranks_last(text):
+    assert claims.stated_epsilon({"dp_epsilon": text}) == claims.stated_epsilon({}) == float("inf")
+    assert claims.stated_epsilon({"dp_epsilon": "0.5"}) == 0.5
+
+
+def test_stage_is_warned_of_for_its_comparison_or_its_epsilon():
+    assert claims.stage_warning({claims.COMPARISON: claims.UNRELIABLE}) == claims.UNRELIABLE_COMPARISON
+    assert claims.stage_warning({"dp_epsilon": "1"}) == NOT_ESTABLISHED
+    assert claims.stage_warning({}) is None

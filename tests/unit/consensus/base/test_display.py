@@ -4,7 +4,7 @@ from datetime import datetime
 
 import pytest
 
-from facechain.consensus.base.display import counted, date_text, short_batch_id, size_text
+from facechain.consensus.base.display import counted, date_text, duration_text, short_batch_id, size_text
 
 
 def test_batch_id_is_shortened_alike_from_bytes_and_hex():
@@ -47,3 +47,11 @@ def test_size_has_the_largest_unit_that_fits(size_bytes, text):
 )
 def test_count_agrees_with_its_noun(count, noun, text):
     assert counted(count, noun) == text
+
+
+@pytest.mark.parametrize(
+    "seconds, text",
+    [(1, "1 second"), (119, "119 seconds"), (4_200, "70 minutes"), (7_200, "2 hours"), (250_000, "3 days")],
+)
+def test_duration_has_the_largest_unit_that_fits_twice(seconds, text):
+    assert duration_text(seconds) == text
