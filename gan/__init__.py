@@ -21,15 +21,18 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from facechain.gan.models.generators.portraits import Portraits
     from facechain.gan.producing.batch_records import ProducedBatch
+    from facechain.gan.producing.curating.select import SelectedBatch, select
     from facechain.gan.producing.production import produce
 
-__all__ = ("Portraits", "ProducedBatch", "produce")
+__all__ = ("Portraits", "ProducedBatch", "SelectedBatch", "produce", "select")
 
 if not TYPE_CHECKING:  # imported on first use, because most commands need neither NumPy nor ONNX Runtime
     _MODULES = {
         "Portraits": "models.generators.portraits",
         "ProducedBatch": "producing.batch_records",
+        "SelectedBatch": "producing.curating.select",
         "produce": "producing.production",
+        "select": "producing.curating.select",
     }
 
     def __getattr__(name: str) -> object:

@@ -10,7 +10,7 @@ import click
 from facechain.cli.common.output import say
 from facechain.cli.errors import ARGUMENTS
 from facechain.cli.terminal_text import next_lines
-from facechain.consensus.base.steps import Step
+from facechain.consensus.base.steps import Command, Step
 
 if TYPE_CHECKING:
     from facechain.gan.measuring.possible_steps import PossibleSteps
@@ -92,12 +92,19 @@ def _submission_options() -> list[str]:
     ]
 
 
+def signing_command(*words: object) -> Command:
+    """Return a command with the key, the node and the data directory of the running one."""
+    from facechain.gan.measuring.run_commands import command
+
+    return command(*words, *_submission_options())
+
+
 def say_after_batch(batch: Path, loaded: AnyGenerator | None) -> None:
     """Print what follows `produce --no-submit`: a report if the generator `loaded` can have one, or else `submit`."""
-    from facechain.gan.measuring.run_commands import RunCommands, command, unused_path
+    from facechain.gan.measuring.run_commands import RunCommands, unused_path
     from facechain.gan.models.generators.onnx_generator import OnnxGenerator
 
-    submit = Step("to register the batch, run ", command("submit", "--batch", batch, *_submission_options()))
+    submit = Step("to register the batch, run ", signing_command("submit", "--batch", batch))
     if loaded is None or isinstance(loaded, OnnxGenerator) or (run := run_of(loaded)) is None:
         say_next(submit)
         return

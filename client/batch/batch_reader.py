@@ -27,6 +27,7 @@ from facechain.media.dataset.layout import (
     STAGE_FILE,
     find_batches,
 )
+from facechain.media.dataset.selections import select_advice, selected_from
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES, origin_of_source
 from facechain.media.watermark.registration_code import NUMBERING_FILE
 from facechain.node.wire.limits import SMALLEST_LIMIT_BYTES
@@ -418,16 +419,19 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
     records = _records(source, facts)
     names = tuple(f"{IMAGES}{record.generator_index:08d}.png" for record in records)
     present = set(source.names)
-    missing = next((name for name in names if name not in present), None)
-    if missing is not None:
+    if missing := [name for name in names if name not in present]:
+        others = f", and so are {len(missing) - 1:,} more" if missing[1:] else ""
+        folder = Path(source.describe(BATCH_FILE)).parent
         raise BatchRejected(
-            f"{source.describe(missing)} is missing, although the batch has a record for it",
-            advice=_PRODUCE_AGAIN,
+            f"{source.describe(missing[0])} is missing, although the batch has a record for it{others}",
+            advice=select_advice(folder) if folder.is_dir() and len(missing) < len(names) else _PRODUCE_AGAIN,
         )
     images = examine_all(path, source, names, on_progress)
     _compare(source, facts, records, images)
     public = facts.flag("public")
     stages = read_stage_list(content.get("stages"), source.describe(BATCH_FILE))
+    is_required = public and not any(selected_from(stage.details) for stage in stages)
+    _check_perceptual_hashes(source, b"".join(image.phash for image in images), is_required=is_required)
     return BatchFolder(
         path=path,
         names=names,
@@ -511,13 +515,12 @@ def _compare(source: Source, facts: BatchFields, records: Records, images: Seque
             f"{source.describe(MANIFEST_FILE)} does not match the images or {BATCH_FILE}",
             advice=_PRODUCE_AGAIN,
         )
-    _check_perceptual_hashes(source, b"".join(image.phash for image in images), public=facts.flag("public"))
 
 
-def _check_perceptual_hashes(source: Source, phashes: bytes, *, public: bool) -> None:
+def _check_perceptual_hashes(source: Source, phashes: bytes, *, is_required: bool) -> None:
     """Raise BatchRejected if the perceptual hashes stored in perceptual.bin differ from `phashes`, the computed ones.
 
-    A public batch must have that file; a private one need not.
+    A private batch lacks that file, and so does a selection from a fetched folder.
     """
     is_there = PERCEPTUAL_FILE in source.names
     column = source.read(PERCEPTUAL_FILE, max_bytes=HASH_BYTES * IMAGES_MAX) if is_there else b""
@@ -526,7 +529,7 @@ def _check_perceptual_hashes(source: Source, phashes: bytes, *, public: bool) ->
             f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
             advice="the file was written by another version of facechain; produce the batch again",
         )
-    if public and not is_there:
+    if is_required and not is_there:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} is missing, but is required for a public batch",
             advice="copy the folder again, or submit its images/ folder as plain files",

@@ -55,8 +55,8 @@ class MapFace:
 
 
 def largest_clusters(sizes: NDArray[np.int64]) -> list[int]:
-    """Return the numbers of the clusters that a chart shows, in ascending order: all, or else the largest."""
-    return sorted(np.argsort(-sizes, kind="stable")[:CLUSTERS_SHOWN].tolist())
+    """Return the numbers of the clusters that a chart shows, in ascending order: all but empty ones, or the largest."""
+    return sorted(np.argsort(-sizes, kind="stable")[: min(CLUSTERS_SHOWN, np.count_nonzero(sizes))].tolist())
 
 
 def loss_curves(stats: Sequence[Mapping[str, float]], path: Path) -> None:
@@ -313,6 +313,7 @@ def _cluster_axis(axes: Axes, sizes: NDArray[np.int64]) -> list[int]:
     shown = largest_clusters(sizes)
     ticks = range(0, len(shown), 1 if len(shown) <= 16 else 5 if len(shown) <= 60 else 10)
     axes.set_xticks(ticks, [str(shown[tick]) for tick in ticks])
-    which = "" if len(shown) == len(sizes) else f" (the {len(shown)} largest of {len(sizes):,})"
+    clusters = np.count_nonzero(sizes)
+    which = "" if len(shown) == clusters else f" (the {len(shown)} largest of {clusters:,})"
     axes.set_xlabel(f"cluster{which}")
     return shown

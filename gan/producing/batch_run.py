@@ -26,7 +26,7 @@ from facechain.gan.base.errors import (
 )
 from facechain.gan.models.generators.lineage import note_own_reference
 from facechain.gan.models.latents import parse_seed
-from facechain.media.dataset.folder_damage import is_damaged
+from facechain.media.dataset.folder_damage import is_damaged, needs_repair
 from facechain.system.files.synced import sync_tree
 
 from .batch_records import ProducedBatch
@@ -51,16 +51,17 @@ CLUSTERING_SEED: Final = parse_seed("0")
 
 @contextmanager
 def produce_batch(
-    producer: Producer, out: Path, on_progress: Progress = lambda *_: None
+    producer: Producer, out: Path, on_progress: Progress = lambda *_: None, *, restores_images: bool = False
 ) -> Iterator[ProducedBatch]:
     """Produce a batch in the folder `out` and yield it, so that the `with` block can deliver it.
 
-    If the `with` block fails, the next call yields the same batch without generating it again.
+    If the `with` block fails, the next call yields the same batch without generating it again. With
+    `restores_images`, a folder from which images were deleted is repaired too.
 
     Raises:
         BatchFolderError: `out` exists, or belongs to an interrupted run of another batch.
     """
-    if not unfinished_folder(out).exists() and not is_damaged(out):
+    if not unfinished_folder(out).exists() and not (needs_repair if restores_images else is_damaged)(out):
         check_new(out)
     with open_run(out) as run:
         stopped = stopped_description(out)
@@ -69,17 +70,19 @@ def produce_batch(
         )
         if continued.framing_warning not in {None, producer.framing_warning}:
             producer.settings.messages.warn(f"{continued.framing_warning}")
-        yield _complete(continued, run, on_progress)
+        yield _complete(continued, run, on_progress, restores_images=restores_images)
 
 
-def _complete(producer: Producer, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
+def _complete(
+    producer: Producer, run: UnfinishedRun, on_progress: Progress, *, restores_images: bool
+) -> ProducedBatch:
     options, messages = producer.options, producer.settings.messages
     is_drawn = producer.has_seed and not options.seed
     producer = _with_seed(producer, options.seed or CLUSTERING_SEED)
     stopped = run.stopped_seed(
         producer.description, producer.options.seed, producer.seeds, is_seed_drawn=is_drawn
     )
-    damaged = DamagedFolder.find(run.out, producer.settings.find_submitted)
+    damaged = DamagedFolder.find(run.out, producer.settings.find_submitted, restores_images=restores_images)
     counts = None if stopped is None or damaged is not None else run.written()
     if damaged is not None:
         damaged.check_command(public=options.public, marks=producer.mark is not None)
@@ -96,7 +99,7 @@ def _complete(producer: Producer, run: UnfinishedRun, on_progress: Progress) -> 
     if producer.source.generator is not None and may_hold_own_data(producer.release_filter):
         note_own_reference(producer.source.generator)
     if damaged is not None:
-        messages.note(f"{run.out} has empty or truncated files; generating the batch again to repair them")
+        messages.note(f"{run.out} has {damaged.what}; generating the batch again to repair them")
         producer, batch = repair(producer, damaged, on_progress)
         run.begin(producer.description, producer.options.seed, is_seed_drawn=is_drawn)
         run.save_written(run.out, asdict(batch))

@@ -1,6 +1,6 @@
 """Knows what is left of a batch folder that a power cut has damaged, and puts its lost files back.
 
-Some stored folders were never flushed to disk. Only files that are empty or truncated are replaced.
+Some stored folders were never flushed to disk. Only empty or truncated files are replaced, and deleted images restored.
 """
 
 import shutil
@@ -13,7 +13,7 @@ from typing import Final, Protocol
 from facechain.consensus.base.hashing import sha256
 from facechain.gan.base.errors import BatchFolderError
 from facechain.media.dataset.batch_file import read_batch_file
-from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
+from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged, needs_repair
 from facechain.media.dataset.layout import (
     BATCH_FILE,
     CHARTS,
@@ -27,6 +27,7 @@ from facechain.media.dataset.layout import (
     REGISTRATION_FILE,
 )
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.dataset.selections import FROM_DETAIL
 from facechain.system.files.cut_short import is_cut_short
 from facechain.system.files.synced import sync_files, sync_tree
 
@@ -60,24 +61,34 @@ class DamagedFolder:
     seed: bytes | None = field(default=None, repr=False)
     seed_commitment: bytes | None = None
     manifest_hash: bytes | None = None
+    restores_images: bool = False
+    """Whether deleted images are put back. The user must ask for that, and `batch.json` must show that this is no selection."""
 
     @classmethod
-    def find(cls, path: Path, submitted: Callable[[Path], Submitted | None]) -> DamagedFolder | None:
+    def find(
+        cls, path: Path, submitted: Callable[[Path], Submitted | None], *, restores_images: bool = False
+    ) -> DamagedFolder | None:
         """Return the damaged batch folder at `path`, or None if it is not damaged.
 
         If its `batch.json` is unreadable, the callback `submitted` is used to look the batch up in the
         outbox.
         """
-        if not is_damaged(path):
+        if not (needs_repair if restores_images else is_damaged)(path):
             return None
         with suppress(*UNREADABLE):
             batch = read_batch_file(path / BATCH_FILE)
+            if batch.details(FROM_DETAIL):
+                raise CannotRepair(
+                    f"{path} is a selection, which `produce` does not repair",
+                    advice="run `facechain select` on the original batch again, with another --out",
+                )
             seed, commitments = batch.content["seed"], batch.details("seed_commitment")
             return cls(
                 path=path,
                 seed=bytes.fromhex(seed) if seed else None,
                 seed_commitment=bytes.fromhex(commitments[-1]) if commitments else None,
                 manifest_hash=bytes.fromhex(batch.content["manifest_sha256"]),
+                restores_images=restores_images,
             )
         if (draft := submitted(path)) is None:
             return cls(path=path)
@@ -87,6 +98,11 @@ class DamagedFolder:
             seed_commitment=draft.seed_commitment,
             manifest_hash=draft.manifest_hash,
         )
+
+    @property
+    def what(self) -> str:
+        """Names the damage in messages."""
+        return "empty or truncated files" if is_damaged(self.path) else "missing images"
 
     def check_command(self, *, public: bool, marks: bool) -> None:
         """Raise `CannotRepair` if the command's options rule out a repair.
@@ -137,6 +153,7 @@ class DamagedFolder:
     def restore(self, lost: Sequence[Path], building: Path) -> None:
         """Move the `lost` files here. Raise `CannotRepair` if the folder is still damaged then."""
         sync_tree(building)
+        (self.path / IMAGES).mkdir(exist_ok=True)
         # The descriptions come last, so that `has_short_description` also finds a repair that was stopped.
         for name in sorted(lost, key=lambda name: -len(name.parts)):
             shutil.move(building / name, self.path / name)
@@ -147,7 +164,7 @@ class DamagedFolder:
     def _is_lost(self, name: Path, building: Path) -> bool:
         old = self.path / name
         if not old.is_file():
-            return False
+            return self.restores_images and name.parent.name == IMAGES
         found, whole = old.read_bytes(), (building / name).read_bytes()
         if is_cut_short(found, whole):
             return True
@@ -163,8 +180,8 @@ class DamagedFolder:
     def refusal(
         self, reason: str, remedy: str = "use the options that the batch was made with"
     ) -> CannotRepair:
+        cause = ", which can happen after a power cut" if is_damaged(self.path) else ""
         return CannotRepair(
-            f"the batch folder {self.path} has empty or truncated files, which can happen after a power cut. "
-            f"It could not be repaired because {reason}",
+            f"the batch folder {self.path} has {self.what}{cause}. It could not be repaired because {reason}",
             advice=f"{remedy}, or move the folder elsewhere and try again to make a new batch",
         )

@@ -1,16 +1,21 @@
 """Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card."""
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from facechain.consensus.audit.batch_versions import REPLACES_DETAIL
+from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.base.provenance_records import (
+    StageRecord,
+    find_label,
     make_details,
     recorded_terms,
     terms_of,
@@ -28,8 +33,10 @@ from facechain.media.dataset.layout import (
 )
 from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
 from facechain.media.dataset.published_labels import PublishedLabels
+from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.dataset.table import CLUSTER, FILE_NAME, write_metadata
 from facechain.media.dataset.title import TITLE_DETAIL
+from facechain.media.portraits.options import PortraitOptions
 from facechain.system.errors import FileRejected
 from facechain.system.files.atomic_write import write_file
 
@@ -39,13 +46,13 @@ from .model_file import add_model_file
 from .options import BatchOptions
 from .source import BatchSource
 
+_MEANINGS: Final = PERSON_ID_COLUMN | {
+    SOURCE: "the name of the file from which it was taken.",
+    PERSON: "images with the same value show one person, according to the author's files.",
+}
 
-@dataclass(frozen=True, slots=True)
-class Column:
-    """A label that does not follow from the chain: its meaning for the card, and its value for each image."""
-
-    meaning: str
-    values: Sequence[object]
+type Column = Sequence[object]
+"""A label that does not follow from the chain, with its value for each image."""
 
 
 def write_data_set(
@@ -73,32 +80,21 @@ def write_data_set(
             declared.names, is_private=not options.public, taken=frozenset(predicted)
         )
         columns = _declared_columns(table, declared.labels.numbers, images.indices, images_hash)
-    for name, values in predicted.items():
-        columns[name] = Column("predicted by a classifier, so it may be wrong.", values)
+    columns |= predicted
 
     def rows() -> Iterator[dict[str, object]]:
         for place, index in enumerate(images.indices):
             row: dict[str, object] = {FILE_NAME: f"{IMAGES}/{image_name(index)}", CLUSTER: labels[place]}
             if options.portraits is not None and generator is not None:
                 row |= portrait_columns(options.seed, index, options.portraits, generator.digest.hex())
-            yield row | {name: column.values[place] for name, column in columns.items()}
+            yield row | {name: column[place] for name, column in columns.items()}
 
     write_metadata(folder, rows())
     model = add_model_file(folder, generator) if options.publish_model and generator is not None else None
     facts = facts if model is None else _with_details(facts, model.details())
-    training = training_record(source.stages)
-    card = DataCard(
-        title=f"{len(images.indices):,} synthetic faces of {images.width}x{images.height} pixels",
-        images_hash=images_hash,
-        model=training,
-        terms=recorded_terms(facts.stages) or terms_of(training),
-        is_declared=declared is not None,
-        variety=None if options.portraits is None else options.portraits.variety,
-        columns=_meanings(columns, options),
-        model_file=None if model is None else model.name,
-        reports=tuple(stage for stage in source.stages if stage.stage_type is StageType.PRIVACY),
+    write_card(
+        folder, batch_card(images, images_hash, facts, source.stages, columns=columns, predicted=predicted)
     )
-    write_card(folder, card)
     if not (columns and options.public):
         return facts, ()
     return _commit_to_labels(
@@ -129,12 +125,40 @@ def _commit_to_labels(
     return _with_details(facts, details), published
 
 
-def _meanings(columns: Mapping[str, Column], options: BatchOptions) -> dict[str, str]:
-    return {
-        CLUSTER: "its cluster, which the files in `clustering/` describe.",
-        **({} if options.portraits is None else PORTRAIT_COLUMNS),
-        **{name: column.meaning for name, column in columns.items()},
-    }
+def batch_card(
+    images: Chunk,
+    images_hash: bytes,
+    facts: BatchFacts,
+    model_stages: Sequence[StageRecord],
+    *,
+    columns: Iterable[str],
+    predicted: Iterable[str],
+) -> DataCard:
+    """Return the contents of a new batch's card. Of the table's `columns`, a classifier gave those in `predicted`."""
+    stages, training = {stage.label: stage for stage in facts.stages}, training_record(model_stages)
+    generation = stages.get(find_label(facts.stages, StageType.GENERATION) or "")
+    details, variety = {} if generation is None else dict(generation.details), None
+    with suppress(ConfigError):  # these are not portraits
+        variety = PortraitOptions.from_details(details).variety
+    clustering = stages.get(facts.clustering or "")
+    model = None if clustering is None else PublishedModel.in_stage(clustering.details)
+    meanings = {CLUSTER: "its cluster, which the files in `clustering/` describe."}
+    meanings |= {} if variety is None else PORTRAIT_COLUMNS
+    for name in columns:
+        meanings.setdefault(name, _MEANINGS.get(name, "copied from the author's table."))
+    return DataCard(
+        title=f"{len(images.indices):,} synthetic faces of {images.width}x{images.height} pixels",
+        images_hash=images_hash,
+        model=training,
+        terms=recorded_terms(facts.stages) or terms_of(training),
+        is_declared=DECLARED_ORIGIN in details.items(),
+        variety=variety,
+        columns=meanings | dict.fromkeys(predicted, "predicted by a classifier, so it may be wrong."),
+        model_file=None if model is None else model.name,
+        reports=tuple(stage for stage in model_stages if stage.stage_type is StageType.PRIVACY),
+        clustering=clustering,
+        filter=stages.get(facts.filter or ""),
+    )
 
 
 def write_title(folder: Path, title: str | None) -> None:
@@ -181,9 +205,7 @@ def _published(
 ) -> tuple[tuple[str, ...], bytes]:
     """Return the columns that can be published, and their file. A `source` of the author's own table stays out too."""
     values = {
-        name: column.values
-        for name, column in columns.items()
-        if not re.fullmatch(f"({SOURCE}_)*{SOURCE}", name)
+        name: column for name, column in columns.items() if not re.fullmatch(f"({SOURCE}_)*{SOURCE}", name)
     }
     labels = PublishedLabels.of([image_name(index).partition(".")[0] for index in indices], values, salt)
     try:
@@ -203,19 +225,12 @@ def _declared_columns(
     images_hash: bytes,
 ) -> dict[str, Column]:
     """Return the labels of those of a folder's images that have `indices`, with an id for each of its `people`."""
-    meanings = {
-        SOURCE: "the name of the file from which it was taken.",
-        PERSON: "images with the same value show one person, according to the author's files.",
-    }
-    columns = {
-        name: Column(
-            meanings.get(name, "copied from the author's table."), [values[index] for index in indices]
-        )
-        for name, values in table.items()
+    columns: dict[str, Column] = {
+        name: [values[index] for index in indices] for name, values in table.items()
     }
     if people:
         ids = [None if people[index] is None else person_id(images_hash, people[index]) for index in indices]
-        columns[PERSON_ID] = Column(PERSON_ID_COLUMN[PERSON_ID], ids)
+        columns[PERSON_ID] = ids
     return columns
 
 

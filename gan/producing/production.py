@@ -139,7 +139,7 @@ def produce(
         )
         for warning in producer.warnings(folder):
             LOG.warning(warning)
-        with produce_batch(producer, folder, on_progress) as batch:
+        with produce_batch(producer, folder, on_progress, restores_images=True) as batch:
             return batch
 
 

@@ -17,8 +17,13 @@ if TYPE_CHECKING:
 def remember_batch(producer: Producer, images: Chunk, charts: Path, shown: Sequence[int]) -> None:
     """Add a batch's images in one transaction, with the charts in the folder `charts`, which show those numbered `shown`."""
     on_charts = [images.pixel_hashes[number] for number in shown]
-    rows = (chart_rows(charts / name, on_charts) for name in FACE_CHARTS)
-    producer.settings.index.add(_image_rows(producer, images), *rows)
+    producer.settings.index.add(_image_rows(producer, images), rows_of_charts(charts, on_charts))
+
+
+def rows_of_charts(charts: Path, shown: Sequence[bytes]) -> Iterator[Row]:
+    """Yield the rows for the charts in the folder `charts`, which show the images with these pixel hashes."""
+    for name in FACE_CHARTS:
+        yield from chart_rows(charts / name, shown)
 
 
 def _image_rows(producer: Producer, images: Chunk) -> Iterator[Row]:

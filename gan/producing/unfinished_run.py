@@ -20,7 +20,7 @@ from facechain.gan.base.errors import BatchFolderError
 from facechain.gan.base.json_files import canonical_json, read_document
 from facechain.gan.models.generators.load_generator import file_digest
 from facechain.media.dataset.batch_file import read_batch_file
-from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
+from facechain.media.dataset.folder_damage import UNREADABLE, needs_repair
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.system.errors import ExplainedError
@@ -69,7 +69,7 @@ def stopped_generator(out: Path) -> str | None:
     if (stopped := stopped_description(out)) is not None:
         return stopped.generator_sha256
     with suppress(*UNREADABLE):
-        if is_damaged(out):
+        if needs_repair(out):
             return next(iter(read_batch_file(out / BATCH_FILE).details("checkpoint_sha256")), None)
     return None
 

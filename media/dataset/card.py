@@ -32,6 +32,7 @@ from facechain.media.dataset.cards.v2 import (
     license_of,
 )
 from facechain.media.dataset.cards.v3 import Wording3
+from facechain.media.dataset.cards.v4 import Wording4
 from facechain.media.portraits.options import ATTRIBUTES
 from facechain.system.files.atomic_write import write_file
 
@@ -78,12 +79,12 @@ __all__ = [
 ]
 
 CARD_BYTES_MAX: Final = 2**23
-CARD_VERSION: Final = 3
+CARD_VERSION: Final = 4
 """The version of the text with which new data cards are written.
 
 The package `cards` also keeps the earlier versions, which are needed to audit folders fetched with them.
 """
-WORDINGS: Final[Mapping[int, Wording2]] = {1: Wording1(), 2: Wording2(), 3: Wording3()}
+WORDINGS: Final[Mapping[int, Wording2]] = {1: Wording1(), 2: Wording2(), 3: Wording3(), 4: Wording4()}
 _HEADING: Final = re.compile(
     rf"^---(?:\r?\n)+# (?:.*(?:\r?\n)+(?P<below>.*?), titled by .*{ABOUT_TITLES}|(?P<heading>[^\r\n]*))",
     re.MULTILINE,

@@ -1,7 +1,7 @@
 """Writes the BibTeX entry of a batch, for its page and for `citeAs` in its Croissant file.
 
 An audit compares the Croissant file of a fetched folder byte for byte. Any change to the entry therefore
-needs a new version in `fetched_texts.WRITERS`.
+needs a new version in `card.WORDINGS`.
 """
 
 from typing import Final

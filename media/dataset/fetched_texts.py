@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 
     from .published_labels import PublishedLabels
 
-WRITER: Final = "facechain-fetched-folder-3"
-WRITERS: Final = {"facechain-fetched-folder-1": 1, "facechain-fetched-folder-2": 2, WRITER: 3}
+WRITER: Final = f"facechain-fetched-folder-{CARD_VERSION}"
+WRITERS: Final = {f"facechain-fetched-folder-{version}": version for version in WORDINGS}
 """The version of the card that each writer gives."""
 
 
@@ -224,6 +224,7 @@ class FolderWriter:
         batch, provenance, wording = self._batch, self._batch.provenance, WORDINGS[version]
         terms, published = self._registration.terms, PublishedModel.of(provenance)
         reports = card_reports(provenance.stages, model=provenance.header.model, author=provenance.author)
+        stages = {fact.id: fact.stage for fact in provenance.stages}
         if not (wording.INHERITS_CREDIT or names_portraits(provenance)):
             terms = without_inherited_credit(terms)
         return DataCard(
@@ -235,6 +236,8 @@ class FolderWriter:
             terms=terms,
             model_file=None if published is None else published.name,
             reports=tuple(fact.stage for fact in reports),
+            clustering=stages.get(provenance.header.clustering),
+            filter=stages.get(provenance.header.filter),
             is_declared=has_declared_origin(provenance),
             variety=self._chain.variety,
             columns=wording.column_meanings(self._derived, self._authored),

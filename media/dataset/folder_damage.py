@@ -10,7 +10,7 @@ from typing import Final
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import HASH_BYTES
-from facechain.consensus.image_records import RECORD_BYTES
+from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.system.errors import FileRejected
 
 from .batch_file import read_batch_file
@@ -69,6 +69,20 @@ def is_damaged(folder: Path) -> bool:
         listed = list(zip(images, parse_json((folder / MANIFEST_FILE).read_bytes())["objects"], strict=True))
         return any(_is_shorter(image, item["size"]) for image, item in listed)
     return False
+
+
+def lacks_images(folder: Path) -> bool:
+    """Return whether a path is a produced batch folder from which images were deleted."""
+    with suppress(*UNREADABLE):
+        present = set(os.listdir(folder / IMAGES) if (folder / IMAGES).is_dir() else ())  # noqa: PTH208 - faster
+        records = Records((folder / RECORDS_FILE).read_bytes())
+        return any(f"{record.generator_index:08d}.png" not in present for record in records)
+    return False
+
+
+def needs_repair(folder: Path) -> bool:
+    """Return whether running `produce` again would put files back into a folder."""
+    return is_damaged(folder) or lacks_images(folder)
 
 
 def _is_shorter(path: Path, size_bytes: int) -> bool:

@@ -1,6 +1,6 @@
 """Summarises what a model's author claims about the model's privacy, for audits, cards and pages.
 
-Version 3 of the data card includes the sentences for `is_for_card`, so those must never change.
+The data card includes the sentences for `is_for_card`, so those must never change.
 """
 
 import re

@@ -7,7 +7,7 @@ from typing import Protocol
 
 
 class ModelRecord(Protocol):
-    """A training stage or a report on it, signed or not."""
+    """A stage, such as a model's training or a report on it, signed or not."""
 
     @property
     def name(self) -> str:

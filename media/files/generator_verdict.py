@@ -147,7 +147,7 @@ class GeneratorVerdict:
     def _of_stages(cls, stages: Sequence[StageLike]) -> Self:
         described = [(stage.artifact, dict(stage.details)) for stage in stages]
         trainings = [
-            each for artifact, each in described if _is_own(each) and not built_in_generator(artifact)
+            each for artifact, each in described if is_trained_here(each) and not built_in_generator(artifact)
         ]
         if not trainings:
             return cls()
@@ -245,8 +245,8 @@ def has_unknown_start(training: Mapping[str, str]) -> bool:
     return not all(map(built_in_generator, starts))
 
 
-def _is_own(details: Mapping[str, str]) -> bool:
-    """Return whether these are the details of a generator that `facechain train` made."""
+def is_trained_here(details: Mapping[str, str]) -> bool:
+    """Return whether these are the details of a generator that `facechain train` made. Cards depend on the answer."""
     return {"preset", "steps", "batch", "images_seen"} <= set(details) or details.get(
         FILE_FORMAT
     ) == "safetensors"

@@ -93,6 +93,8 @@ def card_view(
         images_hash=link.batch,
         model=stages.get(header.model) if len(data["facts"]["models"]) == 1 else None,
         terms=combined_terms(dict(data["facts"]["terms"])),
+        clustering=stages.get(header.clustering),
+        filter=stages.get(header.filter),
         is_declared=generation is not None and DECLARED_ORIGIN in generation.details,
         variety=None if recipe is None else recipe.options.variety,
         columns=column_meanings(row, authored),

@@ -1,6 +1,6 @@
-"""Refuses a produced batch that names the wrong model, or that would publish the seed of a private batch.
+"""Refuses a produced batch that names the wrong model, would publish a private seed, or is part of another author's set.
 
-Both need a node, so `facechain produce` cannot check them while it makes the batch. They guard against the author's
+These need a node, so `facechain produce` cannot check them while it makes the batch. They guard against the author's
 mistakes, and therefore take the node's word.
 """
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.batch_index import generation_of
 from facechain.client.submitting.outbox.seed_uses import (
     is_published_late,
@@ -22,6 +23,7 @@ from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, mod
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
+from facechain.media.dataset.selections import AUTHOR_DETAIL
 from facechain.system.data_dir import DataDir
 
 from .daily_quota import ASK_SECONDS
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
 async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, records: Records) -> None:
     """Raise `UsageError` if the batch must not be registered."""
     generation = generation_of(draft)
+    await _check_own_selection(client, draft)
     if (seed := _published_seed(draft)) is not None:
         at_node = await uses_at_node(client, seed_commitment(seed))
         await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=True)
@@ -61,6 +64,17 @@ def _published_seed(draft: Draft) -> bytes | None:
     if draft.seed is None or generation_of(draft).get("seed_commitment") != seed_commitment(draft.seed).hex():
         return None
     return None if is_published_late(draft) else draft.seed
+
+
+async def _check_own_selection(client: NodeApi, draft: Draft) -> None:
+    author = dict(draft.batch_details).get(AUTHOR_DETAIL, draft.author.hex())
+    if author != draft.author.hex() and author not in map(
+        bytes.hex, await predecessors(client, draft.author)
+    ):
+        raise UsageError(
+            f"{draft.path} was selected from a set that another key registered ({author})",
+            advice=Step("sign it with that key or its successor, by passing --key", kind=StepKind.REPEATS),
+        )
 
 
 async def _check_model(

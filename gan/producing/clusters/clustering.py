@@ -86,8 +86,8 @@ class Clustering:
     There are K clusters. Each image has D input values, which are reduced to C principal components.
 
     Attributes:
-        labels: (N,) cluster of each image, 0..K-1, each cluster with at least one member; `WITHHELD` where
-            its cluster was too small.
+        labels: (N,) cluster of each image, 0..K-1, or `WITHHELD` where its cluster was too small. Only a
+            selection has clusters without a member.
         centroids: (K, C) centre of each cluster, after the projection.
         mean: (D,) subtracted from the features before the projection.
         basis: (C, D) principal components.
@@ -117,16 +117,15 @@ class Clustering:
 
     @property
     def medoids(self) -> NDArray[np.int64]:
-        """For each cluster, the index of the member that is nearest to its centroid, with shape (K,)."""
-        return np.array([members[0] for members in self.ranked_members()], dtype=np.int64)
+        """For each cluster, the index of the member that is nearest to its centroid, or else 0. The shape is (K,)."""
+        return np.array([next(iter(members), 0) for members in self.ranked_members()], dtype=np.int64)
 
     def ranked_members(self) -> list[NDArray[np.int64]]:
         """Return the indices of each cluster's images, from the nearest to its centroid to the farthest."""
         distances = ((self.points - self.centroids[self.labels]) ** 2).sum(axis=1)
         order = np.lexsort((distances, self.labels))
         order = order[self.labels[order] != WITHHELD]
-        _, first = np.unique(self.labels[order], return_index=True)
-        return np.split(order.astype(np.int64), first)[1:]
+        return np.split(order.astype(np.int64), self.sizes.cumsum()[:-1])
 
     def without(self, gone: NDArray[np.bool_]) -> Clustering:
         """Return this clustering without the images where `gone` (N,) is true."""

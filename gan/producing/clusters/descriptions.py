@@ -84,7 +84,7 @@ def description_table(clustering: Clustering, names: Sequence[str]) -> str:
     sizes = [("cluster", "images"), *enumerate(clustering.sizes.tolist())]
     last = ["representative", *(without_formula(names[number]) for number in clustering.medoids.tolist())]
     rows = descriptions.rows() if descriptions else sizes
-    return csv_text([*row, name] for row, name in zip(rows, last, strict=True))
+    return csv_text([*row, name] for row, name in zip(rows, last, strict=True) if row[1])
 
 
 def csv_text(rows: Iterable[Iterable[object]]) -> str:

@@ -86,8 +86,8 @@ def write_clustering(
     planar = np.asarray(clustering.points[plotted, :2])
     planar = np.pad(planar, ((0, 0), (0, 2 - planar.shape[1])))
     on_map = _map_faces(clustering, plotted, planar, {cluster: own[0] for cluster, own in faces.items()})
-    cluster_scatter(planar, clustering.labels[plotted], folder / SCATTER_FILE, on_map, sizes)
-    size_histogram(sizes, folder / HISTOGRAM_FILE)
+    cluster_scatter(planar, clustering.labels[plotted], folder / SCATTER_FILE, on_map, sizes[sizes > 0])
+    size_histogram(sizes[sizes > 0], folder / HISTOGRAM_FILE)
     if descriptions := describe_clusters(clustering):
         cluster_composition(descriptions.counts, CATEGORIES, folder / COMPOSITION_FILE)
     sheet = member_sheet(faces, sizes, most_columns=MEDOID_COLUMNS)

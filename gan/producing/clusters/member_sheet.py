@@ -53,9 +53,8 @@ def member_sheet(
     captions = {n: f"cluster {n}: {counted(sizes[n], 'face')}" for n in faces}
     longest = ImageFont.load_default(size=text_pixels).getlength(max(captions.values(), key=len))
     draw, font = ImageDraw.Draw(sheet), ImageFont.load_default(size=text_pixels * min(1, 2 * large / longest))
-    which = (
-        "Each cluster" if len(faces) == len(sizes) else f"The {len(faces)} largest of {len(sizes):,} clusters"
-    )
+    clusters = np.count_nonzero(sizes)
+    which = "Each cluster" if len(faces) == clusters else f"The {len(faces)} largest of {clusters:,} clusters"
     title = f"{which}: the representative face (large), and typical members (small)"
     draw.text((MARGIN, MARGIN), title, fill=INK, font=ImageFont.load_default(size=TITLE_PIXELS))
     for place, (cluster, (first, *others)) in enumerate(faces.items()):

@@ -40,18 +40,25 @@ def clustering_record(
         "components": clustering.basis.shape[0],
         "variance_kept": clustering.explained,
         "clusters_asked": options.for_count(len(clustering.labels)).clusters,
-        "clusters": len(sizes),
         "k_min_cluster_size": options.k_min_cluster_size,
         "small_clusters": options.small,
         "backend": options.backend,
-        "images": int(sizes.sum()),
         "centroids_sha256": hashlib.sha256(clustering.centroids.tobytes()).hexdigest(),
-        "sizes": histogram(sizes),
-        "smallest": int(sizes.min()),
-        "largest": int(sizes.max()),
+        **size_facts(sizes),
         **measure_quality(clustering, seed=model).to_json(),
     }
     return make_record(StageType.CLUSTERING, "mini-batch k-means", facts, source=source, artifact=model)
+
+
+def size_facts(sizes: NDArray[np.int64]) -> dict[str, object]:
+    """Return the details that count the images of clusters with these sizes."""
+    return {
+        "clusters": len(sizes),
+        "images": int(sizes.sum()),
+        "sizes": histogram(sizes),
+        "smallest": int(sizes.min()),
+        "largest": int(sizes.max()),
+    }
 
 
 def stages_before_clustering(images: Path) -> tuple[StageRecord, ...]:

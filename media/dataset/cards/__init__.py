@@ -4,6 +4,6 @@ An audit writes these texts again, and compares them byte for byte with the file
 released wording is therefore a file format, and must not change. `tests/vectors/cards.json` pins the output
 of the released wordings.
 
-To change a sentence, add a subclass in a new module, and list it in `card.WORDINGS` and
-`fetched_texts.WRITERS`.
+To change a sentence, add a subclass in a new module, list it in `card.WORDINGS`, and raise
+`card.CARD_VERSION`.
 """

@@ -33,3 +33,6 @@ class CardContents:
     """The name of the generator's file, if the author has published it."""
     reports: tuple[ModelRecord, ...] = ()
     """The author's privacy reports on the model."""
+    clustering: ModelRecord | None = None
+    filter: ModelRecord | None = None
+    """The release filter's stage, if the batch has one."""

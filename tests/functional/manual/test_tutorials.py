@@ -97,6 +97,19 @@ def test_produce_and_audit(tmp_path: Path) -> None:
         follow_and_examine(reader, steps, tmp_path)
 
 
+def test_produce_select_and_correct(tmp_path: Path) -> None:
+    section = "Pick the faces before you publish"
+    text = (DOCS / "producer.md").read_text("utf-8").split(f"## {section}")[1].partition("\n## ")[0]
+    assert len(text.split()) < 200
+    with terminal(tmp_path, is_warm=True) as reader:
+        for step in (*TEST_NETWORK, *shell_steps_of("producer", section)):
+            reader.follow(step)
+        second = re.findall(r"^link\s+(\S+)$", reader.printed, re.MULTILINE)[-1]
+        reader.follow(Step(f"facechain fetch '{second}' --out got\n"))
+        reader.follow(Step("facechain audit got --regenerate\n", shown="VERIFIED…"))
+        reader.follow(Step("facechain audit first/images/00000007.png\n", shown="WITHDRAWN…", exit_code=7))
+
+
 def follow_training_guide(reader: Terminal, steps: list[Step]) -> None:
     """Follow the steps with quick blocks, and give the colleague a data directory of their own."""
     reader.follow(Step("ip link set lo up\n"))
