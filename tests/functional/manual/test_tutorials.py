@@ -12,7 +12,7 @@ from huggingface_hub import try_to_load_from_cache
 from PIL import Image
 
 from facechain.media.faces.detection import yunet
-from support.manual import OWN_HOST, ROOT, Step, Terminal, find, shell_steps_of, steps_of, terminal
+from support.manual import DOCS, OWN_HOST, ROOT, Step, Terminal, find, shell_steps_of, steps_of, terminal
 from support.photographs import YUNET
 from support.programs import needs_program
 from support.warm_start import warm_host

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 from itertools import product
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,7 +20,7 @@ from facechain.media.portraits.options import ATTRIBUTES, SAMPLINGS
 from facechain.media.portraits.recipe import PORTRAITS_SHA256
 
 PINNED = Path(__file__).parents[3] / "vectors/cards.json"
-RELEASED = (1, 2, 3)
+RELEASED = (1, 2, 3, 4)
 BATCH, NETWORK, AUTHOR = (bytes([number]) * 32 for number in (1, 2, 3))
 LINK = f"https://faces.example.org/statement/{BATCH.hex()}?network={NETWORK.hex()}"
 
@@ -48,8 +49,30 @@ SINCE_3 = {
         "our_gan", bytes([4]) * 32, "CC0", details=PRIVATE, model_file="generator.onnx", reports=(REPORT,)
     ),
 }
-PINNED_KINDS = [*product(RELEASED, KINDS), *product([3], SINCE_3)]
-KINDS |= SINCE_3
+TRAINED = (("preset", "paper"), ("steps", "9"), ("batch", "4"), ("images_seen", "36"))
+
+
+def stage(**details):
+    return SimpleNamespace(details=tuple(details.items()))
+
+
+def trained(details=(), **stages):
+    return generator("run", bytes([6]) * 32, None, details=(*TRAINED, *details), **stages)
+
+
+SINCE_4 = {
+    "selection": {**KINDS["normal"], "clustering": stage(selected_from="1200")},
+    "unreliable": {**KINDS["normal"], "filter": stage(comparison="unreliable")},
+    "unfiltered": trained(),
+    "private-unfiltered": trained(PRIVATE),
+    "other-faces": trained(filter=stage(reference="other faces")),
+    "partly-filtered": trained(filter=stage(reference="a part of the training data")),
+    "filtered": trained(
+        filter=stage(reference="all of the training data"), clustering=stage(selected_from="<b>")
+    ),
+}
+PINNED_KINDS = [*product(RELEASED, KINDS), *product([3, 4], SINCE_3), *product([4], SINCE_4)]
+KINDS |= SINCE_3 | SINCE_4
 
 
 def texts(version, kind, title, link, author):
@@ -118,3 +141,31 @@ def test_released_wording_keeps_its_summary_and_its_note_on_missing_labels(versi
     assert card.WORDINGS[version].notes(("mood", "pose")) == (
         "These labels are missing, because only the author has them: mood, pose.",
     )
+
+
+@pytest.mark.parametrize(
+    "kind, remark",
+    [
+        (
+            "selection",
+            "The author chose these images from a batch of 1,200, so they are not a random sample.",
+        ),
+        ("unreliable", "real faces was unreliable, so some may be close copies of real faces."),
+        (
+            "unfiltered",
+            "not compared with the generator's training data, so some may be close copies of real faces.",
+        ),
+        ("private-unfiltered", "not compared with the generator's training data."),
+        ("other-faces", "not compared with the generator's training data, so"),
+        ("partly-filtered", "only a part of the generator's training data, so"),
+    ],
+)
+def test_card_and_croissant_file_say_what_the_stages_show(kind, remark):
+    for text in texts(card.CARD_VERSION, kind, None, LINK, "Lab").values():
+        assert remark in text
+
+
+@pytest.mark.parametrize("kind", ["filtered", "normal", "celeba-32", "own", "declared", "submitted"])
+def test_card_raises_no_false_alarm_and_names_no_python_version(kind):
+    text = texts(card.CARD_VERSION, kind, None, LINK, "Lab")["README.md"]
+    assert not re.search(r"Release filter|Selection|Python \d", text)
