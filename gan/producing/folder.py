@@ -99,7 +99,7 @@ def write_records(
     """Write the files that describe all images of a batch, from which `facechain submit` registers it."""
     (folder / MANIFEST_FILE).write_bytes(manifest)
     (folder / RECORDS_FILE).write_bytes(images.records(labels).packed)
-    if images.perceptual:
+    if facts.public and images.perceptual:
         (folder / PERCEPTUAL_FILE).write_bytes(b"".join(images.perceptual))
     (folder / BATCH_FILE).write_bytes(canonical_json(_describe(images, manifest, facts)))
 

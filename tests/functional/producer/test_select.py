@@ -104,7 +104,7 @@ def test_submit_prints_the_command_whose_selection_is_proven_whole(capsys):
         assert "# Lab faces" in card
         assert "chose these images from a batch of 8" in card
         assert "license: cc-by-4.0" in card
-    assert output(capsys, "audit", "got")["folder_exact"]
+    assert run(["audit", "got", "--exact"]) == 0
     rows = [row for row in read_metadata(Path("batch")) if "00000003" not in row["file_name"]]
     assert list(read_metadata(Path("batch-selected"))) == rows
     assert len(Path("batch-selected/expressions.jsonl").read_text().splitlines()) == 1 + 7
