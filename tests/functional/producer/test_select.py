@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.client import NodeClient
+from facechain.client.base.errors import UsageError
 from facechain.gan import select
 from facechain.gan.base.errors import BatchFolderError, ConfigError
 from facechain.gan.producing.folder import read_records
@@ -18,6 +20,7 @@ from facechain.media.dataset.card import PORTRAITS_TERMS
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.privacy.charts import hashes_of
 from facechain.media.privacy.image_index import ImageIndex
+from support.chain import PRODUCER
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -229,13 +232,15 @@ def test_labels_of_dropped_images_are_not_published(capsys):
         assert run(["audit", folder]) == 0
 
 
-def test_fetched_plain_images_keep_their_terms(capsys):
+def test_fetched_plain_images_keep_their_terms_and_their_author(capsys):
     images(Path("plain"))
     receipt = output(
         capsys, "submit", "--batch", "plain", "--model", "m", "--terms", "Research only", *SIGNED
     )
     output(capsys, "fetch", receipt["batch"], "--out", "fetched")
     assert select("fetched", "chosen", drop=0).terms == "Research only"
+    with NodeClient() as node, pytest.raises(UsageError, match="a set that another key registered"):
+        node.submit(Path("chosen"), key=PRODUCER)
     publish(capsys, "chosen")
     assert "Research only" in Path("got/README.md").read_text()
     assert run(["audit", "chosen"]) == 0
