@@ -16,7 +16,13 @@ from facechain.gan.producing.clusters.earlier_clusters import EarlierClusters
 from facechain.gan.producing.clusters.face_attributes import FaceFeatures
 from facechain.gan.producing.clusters.feature_space import Floats, project
 from facechain.gan.producing.clusters.files import label_sheets, shown_images, write_clustering
-from facechain.gan.producing.clusters.image_features import ClusterBy, FaceFraming, Features, PixelFeatures
+from facechain.gan.producing.clusters.image_features import (
+    ClusterBy,
+    FaceFraming,
+    Features,
+    PixelFeatures,
+    Rows,
+)
 from facechain.gan.producing.clusters.quality import measure_quality
 from facechain.gan.producing.remembering import rows_of_charts
 from facechain.gan.producing.workers import chunk_images
@@ -56,8 +62,8 @@ def write_charts(
         features = FaceFeatures.open(FaceFraming(earlier.details["framing"]))
 
     def describe(numbers: Sequence[int]) -> Floats:
-        rows = features(np.stack([files[number] for number in numbers]))
-        return rows if is_by_face else project(rows, earlier.mean, earlier.basis)  # type: ignore[return-value]
+        rows: Rows = features(np.stack([files[number] for number in numbers]))
+        return rows if is_by_face else project(rows, earlier.mean, earlier.basis)
 
     groups, described = (
         batched(range(len(records)), chunk_images(original.width * original.height), strict=False),

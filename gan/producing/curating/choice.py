@@ -56,7 +56,7 @@ class Chooser:
         return indices
 
     def _indices(self, item: Named) -> Iterator[int]:
-        path = Path(str(item) if hasattr(item, "__index__") else item).expanduser()  # type: ignore[arg-type]
+        path = Path(str(item) if hasattr(item, "__index__") else item).expanduser()
         if hasattr(item, "__index__") or not path.exists():
             if not (found := _in_line(path.name)):
                 raise ConfigError(f"{path} does not exist, and is not the name of an image")

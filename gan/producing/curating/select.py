@@ -125,13 +125,13 @@ def select(
         count=len(places),
         dropped=len(original.records) - len(places),
         terms=terms,
-        original=original.registration and original.registration.batch.hex(),
+        original=None if original.registration is None else original.registration.batch.hex(),
         can_regenerate=original.facts.seed is not None and original.facts.micro_batch > 0,
     )
 
 
 def _several[Item: Named](items: Item | Iterable[Item]) -> Iterable[Item]:
-    return items if isinstance(items, Iterable) and not isinstance(items, str) else [items]  # type: ignore[list-item]
+    return items if isinstance(items, Iterable) and not isinstance(items, str) else [items]
 
 
 def _write(
