@@ -28,7 +28,7 @@ from facechain.consensus.audit.privacy_claims import (
     PER_RECORD,
     PRIVATE_CHOICES,
 )
-from facechain.gan.base.device import Device
+from facechain.gan.base.device import Device, full_precision
 from facechain.gan.base.errors import CheckpointError, ConfigError, PrivacyError
 from facechain.gan.models.checkpoints import newest_state
 from facechain.gan.models.config import PrivacyUnit, TrainingConfig
@@ -244,16 +244,20 @@ class PrivateTrainer(Trainer):
         self._fake_steps()
 
     def _private_gradient(self, real: Tensor) -> list[Tensor]:
-        """Return the real images' gradient: clipped, summed, noised and divided by the expected batch size."""
+        """Return the real images' gradient: clipped, summed, noised and divided by the expected batch size.
+
+        A GPU must not round to TF32 here, or an image's share of the sum could exceed the clipping norm.
+        """
         privacy = self.config.privacy
         weights = list(self.discriminator.parameters())
         noise = self._draws().noise(self.step, sum(weight.numel() for weight in weights))
         noise *= privacy.noise_multiplier * privacy.clip
         parts = torch.split(noise, [weight.numel() for weight in weights])
         totals = [part.to(weight.device) for part, weight in zip(parts, weights, strict=True)]
-        for summed in self._clipped_sums(real):
-            for total, part in zip(totals, summed, strict=True):
-                total.add_(part.flatten())
+        with full_precision(real.device):
+            for summed in self._clipped_sums(real):
+                for total, part in zip(totals, summed, strict=True):
+                    total.add_(part.flatten())
         return [
             (total / self.config.batch).to(weight.dtype).view_as(weight)
             for total, weight in zip(totals, weights, strict=True)
