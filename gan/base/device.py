@@ -166,22 +166,28 @@ def _respect_cpu_quota() -> None:
         torch.set_num_threads(quota)
 
 
-@contextmanager
-def full_precision(device: torch.device) -> Iterator[None]:
+def full_precision(device: torch.device) -> AbstractContextManager[None]:
     """Make a GPU compute in full float32 in a `with` block, with algorithms that give the same result each time.
 
     By default, cuDNN rounds the inputs of convolutions to TF32, which changes every image and every feature.
     """
+    return repeatable_precision(device, "ieee")
+
+
+@contextmanager
+def repeatable_precision(device: torch.device, precision: str, *, uses_cudnn: bool = True) -> Iterator[None]:
+    """Make a GPU multiply float32 as `ieee` or as `tf32` in a `with` block, with the same result each time."""
     if device.type != "cuda":
         yield
         return
     cudnn: Any = torch.backends.cudnn
     matmul = torch.backends.cuda.matmul
     settings: list[tuple[object, str, object]] = [
+        (cudnn, "enabled", cudnn.enabled and uses_cudnn),
         (cudnn, "deterministic", True),
         (cudnn, "benchmark", False),
-        (cudnn.conv, "fp32_precision", "ieee"),
-        (matmul, "fp32_precision", "ieee"),
+        (cudnn.conv, "fp32_precision", precision),
+        (matmul, "fp32_precision", precision),
     ]
     with _cuda_flags, ExitStack() as restore:
         for owner, name, value in settings:

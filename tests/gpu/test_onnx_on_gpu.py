@@ -1,10 +1,11 @@
-"""ONNX generators on a real GPU. They need ONNX Runtime's GPU package (docs/clusters.md), and fail without it."""
+"""ONNX generators on a real GPU. All but `portraits` need ONNX Runtime's GPU package (docs/clusters.md)."""
 
 import numpy as np
 import pytest
 
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.system.install_advice import ONNX_RUNTIME_GPU, installed_onnx_runtimes
 from support.commands import output
 from support.onnx_generators import write_generator
 
@@ -23,6 +24,7 @@ def test_auto_draws_portraits_on_the_gpu_with_the_cpus_pixels(tmp_path, capsys):
     assert gpu["manifest_sha256"] == cpu["manifest_sha256"]
 
 
+@pytest.mark.skipif(ONNX_RUNTIME_GPU not in installed_onnx_runtimes(), reason=f"needs {ONNX_RUNTIME_GPU}")
 def test_another_generator_repeats_on_the_gpu_and_is_within_rounding_of_the_cpu(tmp_path):
     loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
     first, second, cpu = (

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 from facechain.consensus.latent_vectors import MAX_INDEX
 from facechain.gan.base.errors import ConfigError, check_range
 from facechain.gan.models.latents import latent_batch
-from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
+from facechain.gan.real_faces.datasets import Pixels
 from facechain.system.resources import spare_memory_bytes, usable_cores
 from facechain.system.workers.worker_calls import map_in_threads
 
 from .call_memory import calls_that_fit, measure_call
-from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
+from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer, open_onnx_renderer
 from .portrait_options import PortraitOptions, portrait_codes
 
 if TYPE_CHECKING:
@@ -35,11 +35,6 @@ DEFAULT_MICRO_BATCH = 64
 DEFAULT_MICRO_BATCH_PIXELS = DEFAULT_MICRO_BATCH * 128 * 128
 """Most pixels of a micro-batch whose size the user did not choose, because a generator's memory grows with them."""
 MAX_MICRO_BATCH = 4096
-GENERATION_THREADS = 1
-"""Number of CPU threads for one call of the generator.
-
-With more, PyTorch splits its sums among them, and the pixels would depend on the number of cores.
-"""
 NAME_DIGITS = 8
 OUTPUT_PIXEL_BYTES = 48
 """The memory for each pixel of a micro-batch while it is rounded: four copies of three float32 values."""
@@ -83,19 +78,17 @@ class Renderer:
         self.micro_batch = micro_batch
         self.portraits = portrait_options_for(loaded, portraits)
         self._dimension = loaded.latent_dimension
-        self._generate: Callable[[Floats], Pixels]
-        self.facts: Mapping[str, str]
-        """The kind of device that computes, and the version of the library, as a generation stage records them."""
+        renderer: OnnxRenderer | TorchRenderer
         if isinstance(loaded, OnnxGenerator):
-            kind = device if isinstance(device, str) else device.torch_device.type
-            self._generate = onnx = OnnxRenderer(loaded, kind, micro_batch=micro_batch)
-            self.facts, self._is_one_by_one = onnx.facts, onnx.is_one_by_one
+            renderer = open_onnx_renderer(loaded, device, micro_batch=micro_batch)
         else:
             from .torch_renderer import TorchRenderer
 
-            network = TorchRenderer(loaded, device, threads=GENERATION_THREADS, first_way=first_way)
-            self._generate = lambda latents: quantize(network(latents))
-            self.facts, self._is_one_by_one = network.facts, False
+            renderer = TorchRenderer.of(loaded, device, first_way=first_way)
+        self._generate = renderer
+        self.facts: Mapping[str, str] = renderer.facts
+        """The kind of device that computes, and the version of the library, as a generation stage records them."""
+        self._is_one_by_one = isinstance(renderer, OnnxRenderer) and renderer.is_one_by_one
         self._workers = (workers or usable_cores()) if self.facts["device"] == "cpu" else 1
         self._call_key = loaded.digest, micro_batch
         self._kept_bytes = loaded.trial_bytes if isinstance(loaded, OnnxGenerator) else 0
@@ -194,9 +187,9 @@ def default_micro_batch(width: int, height: int) -> int:
 
 def quantize(images: torch.Tensor) -> Pixels:
     """Convert images (N, 3, H, W) in [-1, 1] to uint8 (N, H, W, 3), rounding half to even."""
-    scaled = images.float().add(1.0).mul(HALF_RANGE).round().clamp(0, 255).byte()
-    result: Pixels = scaled.permute(0, 2, 3, 1).contiguous().cpu().numpy()
-    return result
+    from .torch_renderer import levels
+
+    return levels(images).cpu().numpy()
 
 
 def image_name(index: int) -> str:

@@ -1,4 +1,4 @@
-"""Loads and runs a generator in an ONNX file, without PyTorch.
+"""Loads and runs a generator in an ONNX file. PyTorch is needed only for portraits on a GPU.
 
 The file maps latent vectors (N, D) to RGB images (N, 3, H, W) in [-1, 1]. It may be facechain's own portrait
 generator, which says so in its metadata, or any other generator that was exported.
@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from itertools import chain
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -37,10 +37,16 @@ from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
 from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
 from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
+from facechain.system.install_advice import install_advice
 from facechain.system.resources import resident_bytes
 
 from .portrait_options import PortraitOptions, portrait_codes
 from .value_range import check_value_range
+
+if TYPE_CHECKING:
+    from facechain.gan.base.device import Device
+
+    from .torch_renderer import TorchRenderer
 
 ONNX_FILE: Final = "generator.onnx"
 MAX_ONNX_BYTES: Final = 2**29
@@ -111,24 +117,21 @@ class OnnxRenderer:
     the machine seems to have, it logs the reason.
 
     Raises:
-        ConfigError: the micro-batch has too many pixels, or `cuda` was asked for and does not work.
+        ConfigError: `cuda` was asked for and does not work.
         GpuUnavailableError: the reason for that may pass. A call raises it too if the GPU fails later.
     """
 
     def __init__(self, generator: OnnxGenerator, device: str, *, micro_batch: int) -> None:
-        most = min(
-            MAX_CALL_PIXELS // (generator.width * generator.height),
-            MAX_CALL_LATENTS // generator.latent_dimension,
-        )
-        check_range(
-            f"the micro-batch for images of {generator.width}x{generator.height}", micro_batch, 1, most
-        )
         self._generator = generator
         self._network, kind = generator.network, "cpu"
         if device != "cpu":
             try:
                 self._network, kind = _on_gpu(generator, micro_batch), "cuda"
             except (ValueError, MemoryError, ExplainedError) as error:
+                if generator.is_portraits and isinstance(error, CudaUnavailableError) and not error.may_pass:
+                    error.advice = Step(
+                        "portraits need only a PyTorch that can use the GPU, so ", install_advice("producer")
+                    )
                 refusal = _gpu_refusal(error)
                 if device != "auto":
                     raise refusal from error
@@ -159,6 +162,54 @@ class OnnxRenderer:
             for channel in range(3):  # NumPy is slow where it runs along three channels
                 pixels[start : start + step, :, :, channel] = levels[:, channel]
         return pixels
+
+
+def open_onnx_renderer(
+    generator: OnnxGenerator, device: Device | str, *, micro_batch: int
+) -> OnnxRenderer | TorchRenderer:
+    """Return a renderer on the device. PyTorch draws portraits on a GPU if it can, and ONNX Runtime all else."""
+    kind = device if isinstance(device, str) else device.torch_device.type
+    most = min(
+        MAX_CALL_PIXELS // (generator.width * generator.height),
+        MAX_CALL_LATENTS // generator.latent_dimension,
+    )
+    check_range(f"the micro-batch for images of {generator.width}x{generator.height}", micro_batch, 1, most)
+    wants_gpu = kind == "cuda" or (kind == "auto" and is_gpu_expected())
+    if wants_gpu and generator.is_portraits and (on_gpu := _portraits_on_gpu(generator, device, micro_batch)):
+        return on_gpu
+    return OnnxRenderer(generator, kind, micro_batch=micro_batch)
+
+
+def _portraits_on_gpu(
+    generator: OnnxGenerator, device: Device | str, micro_batch: int
+) -> TorchRenderer | None:
+    """Return PyTorch's renderer, unless it has no GPU or its pixels differ from the CPU's.
+
+    cuDNN picks its algorithms by the shapes, and a few are not exact, so a whole micro-batch is tried.
+    """
+    try:
+        import torch
+
+        from facechain.gan.base.device import open_device
+
+        from .portraits_on_gpu import PortraitGraph
+        from .torch_renderer import TorchRenderer
+    except ImportError:
+        return None
+    if not torch.cuda.is_available():
+        return None
+    where = (open_device(device, bf16=False) if isinstance(device, str) else device).torch_device
+    if where.type != "cuda":
+        return None
+    latents = _trial_latents(micro_batch, generator.latent_dimension, is_portraits=True)
+    on_cpu = OnnxRenderer(generator, "cpu", micro_batch=micro_batch)(latents[:TRIAL_IMAGES])
+    with suppress(KeyError, TypeError):  # another program's file may have other operators
+        for uses_cudnn in (True, False):
+            renderer = TorchRenderer(PortraitGraph(generator.path, where, uses_cudnn=uses_cudnn), where)
+            if np.array_equal(renderer(latents)[:TRIAL_IMAGES], on_cpu):
+                return renderer
+        _warn_once("PyTorch does not use the GPU, because its portraits differ from those generated on a CPU")
+    return None
 
 
 def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator:

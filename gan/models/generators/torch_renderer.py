@@ -1,37 +1,57 @@
-"""Runs a generator that facechain trained with PyTorch, so that its pixels can be repeated."""
+"""Runs a generator with PyTorch, so that its pixels can be repeated."""
 
+from collections.abc import Callable
 from contextlib import nullcontext
+from typing import Self, cast
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
+from torch import Tensor
 
 from facechain.gan.base.device import Device, full_precision, open_device, torch_threads
 from facechain.gan.models.checkpoints import LoadedGenerator
 from facechain.gan.models.matrix_convolutions import use_fast_cpu_layers
+from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 
 
 class TorchRenderer:
-    """Turns latent vectors into images with PyTorch, in float32 on `threads` threads.
+    """Turns latent vectors into pixels with a `network` on the device `where`.
 
-    With `first_way`, it computes as some registered images were made: without the faster convolutions on a CPU, and
-    with PyTorch's default of TF32 on a GPU.
+    On a CPU, each call uses one thread. With more, PyTorch splits its sums among them, and the pixels would depend
+    on the number of cores. A GPU also rounds the pixels.
     """
 
-    def __init__(
-        self, loaded: LoadedGenerator, device: Device | str, *, threads: int, first_way: bool
-    ) -> None:
-        self._device = (open_device(device, bf16=False) if isinstance(device, str) else device).torch_device
-        self._module = loaded.module.to(self._device)
-        self._threads = threads
-        self._first_way = first_way
-        if self._device.type == "cpu" and not first_way:
-            use_fast_cpu_layers(self._module)
-        self.facts = {"device": self._device.type, "torch": str(torch.__version__)}
+    def __init__(self, network: Callable[[Tensor], Tensor], where: torch.device) -> None:
+        self._network, self._where = network, where
+        self.facts = {"device": where.type, "torch": str(torch.__version__)}
 
-    def __call__(self, latents: NDArray[np.float32]) -> torch.Tensor:
-        """Return the images (N, 3, H, W) in [-1, 1] of the latent vectors (N, D)."""
-        flags = nullcontext() if self._first_way else full_precision(self._device)
-        with torch.inference_mode(), torch_threads(self._threads), flags:
-            images: torch.Tensor = self._module(torch.from_numpy(latents).to(self._device))
-        return images
+    @classmethod
+    def of(cls, loaded: LoadedGenerator, device: Device | str, *, first_way: bool) -> Self:
+        """Return the renderer of a generator that facechain trained, which computes in float32.
+
+        With `first_way`, it computes as some registered images were made: without the faster convolutions on a CPU,
+        and with PyTorch's default of TF32 on a GPU.
+        """
+        where = (open_device(device, bf16=False) if isinstance(device, str) else device).torch_device
+        module = loaded.module.to(where)
+        if where.type == "cpu" and not first_way:
+            use_fast_cpu_layers(module)
+
+        def network(latents: Tensor) -> Tensor:
+            with nullcontext() if first_way else full_precision(where):
+                return cast("Tensor", module(latents))
+
+        return cls(network, where)
+
+    @torch.inference_mode()
+    def __call__(self, latents: NDArray[np.float32]) -> Pixels:
+        """Return the uint8 images (N, H, W, 3) of the latent vectors (N, D)."""
+        with torch_threads(1):
+            return levels(self._network(torch.from_numpy(latents).to(self._where))).cpu().numpy()
+
+
+def levels(images: Tensor) -> Tensor:
+    """Convert images (N, 3, H, W) in [-1, 1] to uint8 (N, H, W, 3) on their device, rounding half to even."""
+    scaled = images.float().add(1.0).mul(HALF_RANGE).round().clamp(0, 255).byte()
+    return scaled.permute(0, 2, 3, 1).contiguous()

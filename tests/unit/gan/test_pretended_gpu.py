@@ -1,5 +1,6 @@
 """The commands of a producer on the stand-in for NVIDIA GPUs, and the choice of a device."""
 
+from collections import Counter
 from contextlib import closing
 from dataclasses import replace
 
@@ -13,6 +14,7 @@ from facechain.gan.base.device import DeviceError, open_device
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.provenance_records import read_stages
 from facechain.gan.measuring.metrics.extractors import open_network
+from facechain.gan.models.generators import portraits_on_gpu
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.real_faces.datasets import open_dataset
@@ -76,6 +78,57 @@ def test_a_filtered_batch_is_rendered_on_the_card_in_float32(data, run_folder, t
         result = output(capsys, "produce", *reference, *batch, *places)
     assert (result["images"], result["filter"]) == (8, "top-1-similarity")
     assert (set(machine.convolutions), set(machine.precisions)) == ({"cuda:0"}, {"float32"})
+
+
+def test_pytorch_draws_the_cpus_portraits_on_the_card(tmp_path, capsys):
+    command = ("generate", "--count=5", "--micro-batch=1", "--seed=1")
+    on_cpu = output(capsys, *command, "--device=cpu", f"--out={tmp_path}/cpu")
+    with pretend_cuda(A100) as machine:
+        on_card = output(capsys, *command, "--device=cuda", f"--out={tmp_path}/card")
+    assert on_card["device"] == "cuda"
+    assert set(machine.precisions) == {"tf32"}
+    assert on_card["manifest_sha256"] == on_cpu["manifest_sha256"]
+
+
+def test_portraits_do_without_cudnn_if_its_convolutions_round(tmp_path, capsys, monkeypatch):
+    exact = portraits_on_gpu._OPERATORS["Conv"]
+
+    def convolve(*inputs, **attributes):
+        return exact(*inputs, **attributes) * (1.001 if torch.backends.cudnn.enabled else 1)
+
+    monkeypatch.setitem(portraits_on_gpu._OPERATORS, "Conv", convolve)
+    command = ("generate", "--count=1", "--micro-batch=1", "--seed=1")
+    on_cpu = output(capsys, *command, "--device=cpu", f"--out={tmp_path}/cpu")
+    with pretend_cuda(A100):
+        on_card = output(capsys, *command, "--device=cuda", f"--out={tmp_path}/card")
+    assert (on_card["device"], on_card["manifest_sha256"]) == ("cuda", on_cpu["manifest_sha256"])
+    assert torch.backends.cudnn.enabled
+
+
+def test_a_card_whose_portraits_differ_is_not_used(tmp_path, capsys, caplog, monkeypatch):
+    monkeypatch.setitem(portraits_on_gpu._OPERATORS, "Round", torch.floor)
+    with pretend_cuda(A100):
+        assert run(["generate", "--count=1", "--micro-batch=1", "--device=cuda", f"--out={tmp_path}"]) == 3
+    assert "portraits differ" in caplog.text
+
+
+def test_private_training_clips_in_full_precision(data, tmp_path, capsys, monkeypatch):
+    pytest.importorskip("opacus")
+    from facechain.gan.training.dp import step
+
+    clipped_sum, precisions = step.clipped_sum, Counter()
+
+    def watched(*arguments, **options):
+        before = machine.precisions.copy()
+        result = clipped_sum(*arguments, **options)
+        precisions.update(machine.precisions - before)
+        return result
+
+    monkeypatch.setattr(step, "clipped_sum", watched)
+    with pretend_cuda(A100) as machine:
+        output(capsys, "train", f"--data={data}", f"--out={tmp_path}", "--preset=tiny", "--dp-epsilon=10")
+    assert set(precisions) == {"float32"}
+    assert machine.precisions["tf32"] > 0
 
 
 def test_an_evaluation_runs_all_its_networks_on_the_card(data, run_folder, capsys, monkeypatch):
