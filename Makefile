@@ -24,7 +24,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-most test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-power check-ray check-false-alarms check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-most test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-gpu check-power check-ray check-false-alarms check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -164,6 +164,9 @@ check-service: $(VENV)/.dev ## kill the workers of a generator service and their
 
 check-producer: $(VENV)/.dev ## kill a producer that keeps running, and its node, KILLS times: each batch is whole and registered once
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_producer.py --kills $(KILLS) --seed $(SEED)
+
+check-gpu: $(VENV)/.dev ## generate, train, measure and mine on a real GPU; ARGS=… are the arguments of tests/gpu/check_gpu.py
+	@PYTHONPATH=tests $(BIN)/python tests/gpu/check_gpu.py $(ARGS)
 
 check-power: $(VENV)/.dev ## CUTS=100 power cuts on ext4 lose nothing that was acknowledged (needs root); ONLY=… scenarios; WITHOUT_SYNC=FILE must fail
 	@PYTHONPATH=$(CURDIR)/tests $(BIN)/python tests/fault/check_power.py --cuts $(or $(CUTS),100) --seed $(SEED) $(addprefix --only ,$(ONLY)) $(addprefix --without-sync ,$(WITHOUT_SYNC))
