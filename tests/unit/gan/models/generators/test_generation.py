@@ -15,6 +15,7 @@ from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.latents import derive_seed, latent_batch, parse_seed
 from facechain.gan.producing.generate_folder import generate_folder
 from facechain.gan.producing.options import BatchOptions, ProducerSettings
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.pixels.png_encoding import encode_png
 
@@ -122,7 +123,7 @@ def test_written_images_are_lossless_and_listed(loaded: LoadedGenerator, cpu: De
     assert [file.name for file in files] == [f"{index:08d}.png" for index in range(6, 11)]
     for file, (_, pixels) in zip(files, renderer.render(range(6, 11)), strict=True):
         assert decode_image(file.read_bytes()).rgb == pixels.tobytes()
-        assert file.read_bytes() == encode_png(pixels)
+        assert file.read_bytes() == OriginLabel.UNFILTERED.written_into(encode_png(pixels))
     manifest = json.loads((tmp_path / "out/manifest.json").read_text())
     assert [item["size"] for item in manifest["objects"]] == [file.stat().st_size for file in files]
     with pytest.raises(ConfigError, match="already contains images"):
