@@ -47,6 +47,7 @@ from .training_advice import (
     auto_resume_option,
     checkpoint_interval,
     explaining_lack_of_memory,
+    say_estimated_time,
 )
 
 if TYPE_CHECKING:
@@ -221,7 +222,7 @@ class _RecipeOptions:
 @click.option(
     "--dry-run",
     is_flag=True,
-    help="Print the resolved configuration and its cost as JSON, and stop. With --data, first perform the "
+    help="Print the resolved configuration and its cost as JSON, estimate the time on this machine, and stop. With --data, first perform the "
     "same checks as a real run.",
 )
 @dp_options
@@ -282,7 +283,7 @@ def train(
         device = _device_for_dry_run(device) if dry_run else device
         _check_weights(config, None if own else weights, are_needed=data is not None or not dry_run)
         if dry_run and data is None:
-            _print_plan(config)
+            _print_plan(config, device, out if resume else None)
             return ExitCode.OK
         if data is None or (out is None and not dry_run):
             raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
@@ -301,7 +302,7 @@ def train(
             scratch = Path(stack.enter_context(TemporaryDirectory(prefix="facechain-")))
             advice = options(out=out or scratch, processes=1)
             _rehearse(advice, scratch, weights, evaluate, resume=resume, compiled=compiled)
-            _print_plan(config)
+            _print_plan(config, device, out if resume else None)
             return ExitCode.OK
         group = group or stack.enter_context(_group(out, device))
         advice = options(out=out, processes=group.size)
@@ -514,24 +515,24 @@ def _finish(
 
 
 def _say_verdict(verdict: RunVerdict, advice: TrainingAdvice, run: TrainingRun, faces: FaceSet) -> None:
-    """Print the verdict on a finished training run, and the commands that the user can run next."""
+    """Print the verdict on a finished training run, and the command that the user should run next."""
     from facechain.gan.measuring.run_commands import RunCommands
     from facechain.gan.training.run_verdict import FEW_FACES
 
     (say if verdict.is_varied else say_warning)(verdict.describe_variety())
     say(verdict.describe_losses())
-    generator, further = advice.out, advice.train_further()
+    generator = advice.out
     if verdict.has_few_faces:
         say_warning(FEW_FACES)
-        generator, further = advice.after_few_faces()
-    if further:
-        say(further)
+        generator, step = advice.after_few_faces()
+        if generator == advice.out:  # no generator of this run is worth measuring
+            say_next(step)
+            return
+        say(step)
     commands = RunCommands(
         generator=generator, data=advice.data, is_private=run.config.privacy.active, device=advice.device
     )
     steps = RunSteps.of(commands, faces, people=run.config.people, holdout_share=run.holdout_share)
-    if steps.evaluation() != steps.batch():
-        say(steps.batch())
     say_next(steps.evaluation())
 
 
@@ -583,7 +584,7 @@ def _check_weights(
         )
 
 
-def _print_plan(config: TrainingConfig) -> None:
+def _print_plan(config: TrainingConfig, device: str, resumed: Path | None) -> None:
     """Print the routine notes on a configuration on stderr, and then the configuration and its cost as JSON."""
     from facechain.gan.models.config import to_json
     from facechain.gan.models.presets import deviations, slow_start_notice
@@ -593,7 +594,9 @@ def _print_plan(config: TrainingConfig) -> None:
         say(f"deviation from the paper: {line}")
     if notice := slow_start_notice(config):
         say(notice)
-    click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
+    plan = {"config": json.loads(to_json(config)), **training_cost(config)}
+    seconds = say_estimated_time(config, device, resumed, gflop_per_image=plan["gflop_per_image"])
+    click.echo(json.dumps(plan | {"estimated_seconds": seconds}, sort_keys=True))
 
 
 def _announce(run: TrainingRun) -> None:

@@ -1,4 +1,4 @@
-"""Turns the end of a training run into the command that the user can run next."""
+"""Says how long a training run will take, and turns its end into the command that the user can run next."""
 
 import os
 import re
@@ -11,10 +11,13 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.common.options import is_default
+from facechain.cli.common.output import say
 from facechain.cli.errors import RefusedError, changed_command
-from facechain.consensus.base.exit_codes import advice_of
+from facechain.consensus.base.display import duration_text
+from facechain.consensus.base.exit_codes import advice_of, cause_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.system.command_lines import join_words
+from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE
 
 if TYPE_CHECKING:
@@ -210,6 +213,26 @@ def train_again(index: ImageIndex, run: Path, data: Path) -> str:
         processes=1,
     )
     return advice._run(repeated(own.config))  # noqa: SLF001 - of this module
+
+
+def say_estimated_time(
+    config: TrainingConfig, device: str, resumed: Path | None, *, gflop_per_image: float
+) -> int | None:
+    """Print and return how many seconds a run, or the rest of a `resumed` one, would train. None if it cannot run here."""
+    from facechain.gan.base.device import open_device
+    from facechain.gan.models.checkpoints import newest_state
+    from facechain.gan.training.speed_trial import images_per_second
+
+    try:
+        where = open_device(device, bf16=config.bf16)
+        speed = images_per_second(config, where, gflop_per_image)
+    except (ExplainedError, MemoryError, RuntimeError) as error:  # the run may be meant for another machine
+        say(f"the time cannot be estimated on this machine: {_lack_of_memory(error) or cause_of(error)}")
+        return None
+    state = None if resumed is None else newest_state(resumed)
+    left = max(0, config.total_images - (0 if state is None else int(state.parent.name)))
+    say(f"training on {left:,} images takes about {duration_text(left / speed)} here ({where.label})")
+    return round(left / speed)
 
 
 def checkpoint_interval(out: Path | None, option: int, *, resume: bool) -> int:

@@ -17,7 +17,7 @@ BYTES_PER_WEIGHT = 16
 """Memory per parameter in training: the float32 weight, its gradient and both Adam moments."""
 
 
-def training_cost(config: TrainingConfig) -> dict[str, object]:
+def training_cost(config: TrainingConfig) -> dict[str, Any]:
     """Return a configuration's numbers of parameters and steps, and its measured floating-point operations per image.
 
     In the result, `gflop_per_image` covers the updates of both networks, with gradient penalties averaged

@@ -35,7 +35,9 @@ def commands_in(text):
 
 
 @pytest.mark.parametrize("is_private", [False, True], ids=["plain", "private"])
-def test_the_printed_commands_lead_from_training_to_a_full_report(capsys, is_private):
+def test_the_printed_commands_lead_from_training_to_a_full_report(capsys, monkeypatch, is_private):
+    # So short a run may draw only a few faces, and would then be told to train again.
+    monkeypatch.setattr("facechain.gan.training.collapse.Distinctness.is_low", lambda *_: False)
     words, steps = [*TRAIN, *(["--dp-epsilon", "10"] if is_private else [])], {}
     while words[0] != "submit":
         code, printed = run(words), capsys.readouterr()

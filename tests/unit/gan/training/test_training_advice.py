@@ -9,6 +9,7 @@ import shutil
 import signal
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -18,7 +19,7 @@ from facechain.cli.production import train as train_command
 from facechain.gan.models.checkpoints import load_generator, newest_state
 from facechain.gan.models.config import override
 from facechain.gan.models.presets import PRESETS, TINY
-from facechain.gan.training import collapse, loop, next_run
+from facechain.gan.training import collapse, loop, next_run, speed_trial
 from facechain.gan.training.resumed_settings import read_resumed_settings
 from facechain.gan.training.step import Trainer
 from facechain.gan.training.train_generator import TrainingRun
@@ -328,3 +329,39 @@ def test_a_signal_that_also_ends_the_reader_of_the_log_leaves_a_checkpoint(monke
         before_step(patch, stop_the_job)
         assert run(TRAIN) != 0
     assert int(newest_state(Path("run")).parent.name) == TINY.batch
+
+
+@pytest.mark.parametrize("has_few_faces", [False, True])
+def test_a_finished_run_suggests_one_command(capsys, monkeypatch, has_few_faces):
+    monkeypatch.setattr(collapse.Distinctness, "is_low", lambda *_: has_few_faces)
+    said = train(capsys)
+    (verb,) = re.findall(r"`facechain ([\w-]+) --", said.partition("left")[2])
+    assert (verb == "train") == has_few_faces
+
+
+@pytest.mark.parametrize("options", [(), ("--dp-epsilon", "8")])
+def test_a_dry_run_estimates_the_time_from_the_speed_of_real_steps(capsys, monkeypatch, options):
+    steps = []
+    monkeypatch.setattr(
+        Trainer, "_end_step", lambda trainer, end=Trainer._end_step: (steps.append(1), end(trainer))
+    )
+    monkeypatch.setattr(speed_trial, "time", SimpleNamespace(monotonic=lambda: len(steps) / 4))
+    assert run(["train", "--preset", "tiny", "--images", "8000", "--dry-run", *options]) == 0
+    plan, said = capsys.readouterr()
+    assert json.loads(plan)["estimated_seconds"] == 8000 / TINY.batch / 4
+    assert "8,000 images takes about 4 minutes" in said
+
+
+def test_a_dry_run_estimates_only_the_rest_of_a_stopped_run(capsys, monkeypatch):
+    with monkeypatch.context() as patch:
+        stop_after(patch, 16)
+        train(capsys, code=130)
+    assert "training on 48 images" in train(capsys, "--resume", "--dry-run")
+
+
+def test_a_dry_run_prints_the_plan_even_if_a_step_does_not_fit_this_machine(capsys, monkeypatch):
+    before_step(monkeypatch, lambda _: torch.empty(2**60, dtype=torch.uint8))
+    assert run(["train", "--preset", "tiny", "--dry-run"]) == 0
+    plan, said = capsys.readouterr()
+    assert json.loads(plan)["estimated_seconds"] is None
+    assert "out of memory" in said
