@@ -1,6 +1,5 @@
 """Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card."""
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -203,11 +202,8 @@ def check_publishable(source: ImageFolder, count: int) -> None:
 def _published(
     columns: Mapping[str, Column], indices: Sequence[int], salt: bytes
 ) -> tuple[tuple[str, ...], bytes]:
-    """Return the columns that can be published, and their file. A `source` of the author's own table stays out too."""
-    values = {
-        name: column for name, column in columns.items() if not re.fullmatch(f"({SOURCE}_)*{SOURCE}", name)
-    }
-    labels = PublishedLabels.of([image_name(index).partition(".")[0] for index in indices], values, salt)
+    """Return the columns that can be published, and their file."""
+    labels = PublishedLabels.of([image_name(index).partition(".")[0] for index in indices], columns, salt)
     try:
         return labels.columns, labels.encode()
     except FileRejected as error:

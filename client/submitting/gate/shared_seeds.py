@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.layout import RECORDS_FILE
 from facechain.media.dataset.seed_store import SeedStore, SeedUse, private_batches
+from facechain.media.dataset.selections import selected_from
 from facechain.media.privacy.rules import Facts, Finding
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import FileRejected
@@ -57,7 +59,11 @@ def _revealed(batch: Candidate, draft: Draft, seed: bytes, at_node: Sequence[See
             if not other.public and not pixels.issuperset(saved.records().pixel_hashes()):
                 names.add(other.source)
     own = SeedUse.of(generation_of(draft), last_index(_records_in(folder)), public=True)
-    uses = SeedStore(folder=DataDir(root=outbox.data_dir).seeds).revealed_by(own, seed, submitted)
+    seeds = SeedStore(folder=DataDir(root=outbox.data_dir).seeds)
+    if selected_from(draft.batch_details):  # a source that was never submitted is only a working copy
+        sources = (use.next_person for use in seeds.uses(seed) if use.includes(own) and use not in submitted)
+        own = replace(own, next_person=min(sources, default=own.next_person))
+    uses = seeds.revealed_by(own, seed, submitted)
     for beside in private_batches(folder.parent, commitment) if uses else ():
         with suppress(ClientError, DecodeError, FileRejected):
             if not pixels.issuperset(_records_in(beside).pixel_hashes()):

@@ -155,6 +155,21 @@ def test_more_images_of_the_same_people_count_as_another_batch(capsys):
     assert "/pairs" in refusal(capsys, *publish("few"))
 
 
+@pytest.mark.parametrize("dropped", [0, 2])
+def test_selection_is_refused_only_if_its_source_is_registered(capsys, dropped):
+    output(capsys, *PRIVATE, "--count", "3", "--no-submit", "--out", "source")
+    shutil.copytree("source", "curated")
+    Path(f"curated/images/{dropped:08d}.png").unlink()
+    output(capsys, "select", "curated", "--out", "chosen")
+    output(capsys, "submit", "--batch", "chosen", *SIGNED)
+    assert output(capsys, *publish("chosen", "--dry-run"))["publication"] == "published"
+    output(capsys, "submit", "--batch", "source", *SIGNED)
+    assert "/source" in refusal(capsys, *publish("chosen"))
+    output(capsys, "fetch", output(capsys, *publish("chosen", "--disclose", "seed"))["link"], "--out", "got")
+    assert table("got") == table("chosen")
+    assert run(["audit", "got", "--regenerate"]) == 0
+
+
 def test_private_sample_of_the_batch_is_no_obstacle(capsys):
     seed = output(capsys, *OWN, "--out", "sample")["seed"]
     output(capsys, *OWN, "--count", "4", "--seed", seed, "--out", "all")
