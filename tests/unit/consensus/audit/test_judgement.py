@@ -436,3 +436,14 @@ def test_copy_of_a_withdrawn_image_says_so() -> None:
     history.mine(SUBMITTER, Retract(target=history.registered.batch.id, record=RECORD, reason=""))
     headline = judge_copy(history.judge(), "distance 4", search=None, gaps=()).headline
     assert "that one was registered as AI-generated, but" in headline
+
+
+def test_copy_of_a_valid_image_mentions_its_withdrawn_clustering() -> None:
+    history = History()
+    history.mine(
+        SUBMITTER, Retract(target=history.registered.stages[StageType.CLUSTERING].id, record=None, reason="")
+    )
+    original = history.judge()
+    assert original.result is Result.VERIFIED
+    found = judge_copy(original, "distance 4", search=None, gaps=())
+    assert found.headline.endswith(f"distance 4; {original.reasons[0].text}")
