@@ -38,6 +38,9 @@ LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.pa
 FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
 """Matches the columns whose values `datasets` opens as files."""
 
+SPLIT: Final = "(train|training|validation|valid|dev|val|test|testing|eval|evaluation)"
+"""The names by which `datasets` knows a split."""
+_SPLIT_FOLDER: Final = re.compile(rf"(?:^|[/\\]){SPLIT}(?=[/\\])")
 _DEPTH_MAX: Final = 16
 """Number of names at the end of a path that are tried as an image's path."""
 
@@ -317,8 +320,12 @@ class LabelTables:
         return next(filter(self._images.__contains__, ends), None)
 
     def _by_name_in_reach(self, table: LabelTable, path: str) -> str | None:
+        """The images of two splits often have the same names, so a row never moves to another split."""
         image = self._by_name(path)
-        return image if image and image.startswith(self._inexact_names.scope(table.name)) else None
+        if not image or not image.startswith(self._inexact_names.scope(table.name)):
+            return None
+        named, own = (_SPLIT_FOLDER.findall(name.lower()) for name in (path, image))
+        return None if named and own and named[-1] != own[-1] else image
 
     def _place(self, table: LabelTable, path: str) -> str:
         """Return where a path in a table leads, relative to the data set. An absolute path may lead into it too."""

@@ -19,16 +19,21 @@ from facechain.media.files.file_columns import is_metadata_table
 from facechain.media.files.label_csv import is_image_name
 from facechain.media.files.listed_paths import paths_matching, with_folders
 from facechain.system.errors import FileRejected
-from facechain.system.files.text_tables import column_key, of_one_type, shows_decimal_commas, typed_column
+from facechain.system.files.text_tables import (
+    column_key,
+    is_missing,
+    of_one_type,
+    shows_decimal_commas,
+    typed_column,
+)
 
 from .label_sources import LabelSource, SourceReader, SourceRow, may_be_table
-from .label_tables import SIDECARS
+from .label_tables import SIDECARS, SPLIT
 
 CLASS: Final = "label"
 """The column in which `datasets` gives an image's class folder."""
 
-_SPLIT: Final = "(train|training|validation|valid|dev|val|test|testing|eval|evaluation)"
-_IN_SPLIT: Final = re.compile(rf"(^|[-._ 0-9/]){_SPLIT}([-._ 0-9][^/]*)?/")
+_IN_SPLIT: Final = re.compile(rf"(^|[-._ 0-9/]){SPLIT}([-._ 0-9][^/]*)?/")
 """Matches the paths that `datasets` puts into a split because of a folder's name."""
 
 
@@ -179,6 +184,8 @@ def _give_one_type(
     column: str, texts: list[dict[str, object]], typed: list[dict[str, object]], *, has_decimal_commas: bool
 ) -> None:
     cells, given = [str(row[column]) for row in texts], [row[column] for row in typed]
+    if given and all(map(is_missing, cells)) and not any(isinstance(value, str) for value in given):
+        cells = [""] * len(cells)
     values = of_one_type(typed_column(cells, has_decimal_commas=has_decimal_commas) + given)
     if cells and any(
         isinstance(value, str) for value in values
@@ -219,7 +226,7 @@ def _class_folders(images: Sequence[str], files: Iterable[str]) -> tuple[list[st
         images = list(filter(_IN_SPLIT.search, images))
         depths = {image.count("/") for image in images}
     own = set(map(_folder_name, images))
-    if len(depths) != 1 or len(own) < 2 or all(re.fullmatch(_SPLIT, name) for name in own):
+    if len(depths) != 1 or len(own) < 2 or all(re.fullmatch(SPLIT, name) for name in own):
         return None
     others = [path for path in files if path.count("/") in depths and is_image_name(path)]
     if all(map(_IN_SPLIT.search, images)):

@@ -276,3 +276,15 @@ def test_row_that_is_repeated_beyond_the_limit_is_refused(monkeypatch, name):
     monkeypatch.setattr(label_sources, "REPEATED_CHARACTERS_MAX", 100)
     with pytest.raises(FileRejected, match="is about several images"):
         read(files, images)
+
+
+def test_a_row_follows_a_moved_image_but_not_into_another_split():
+    files = {"labels.csv": "file,age\ntrain/0.png,20\n"}
+    assert rows(files, ["images/0.png"]) == [{"age": 20}]
+    with pytest.raises(FileRejected, match="does not match any image"):
+        rows(files, ["test/0.png"])
+
+
+def test_a_split_with_nothing_but_gaps_leaves_a_column_of_numbers():
+    files = {"train/metadata.jsonl": lines({"age": 20}), "test/metadata.csv": "file_name,age\n0.png,NA\n"}
+    assert rows(files, ["train/0.png", "test/0.png"]) == [{"age": 20}, {"age": None}]
