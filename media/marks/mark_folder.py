@@ -27,7 +27,7 @@ from facechain.media.files.file_origin import (
     origin_of_each,
     origin_record,
 )
-from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, VerdictSearch
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
 from facechain.media.privacy.charts import hashes_of
@@ -175,6 +175,8 @@ class _Original:
         yield from copy_rows((original, copy) for original in self.hashes[:1])
         yield from rows_of(Fact.REAL, [copy] if self.is_real else ())
         lacking = (*self.known.unfiltered_data, *self.verdict.unfiltered_data)
+        if self.label is OriginLabel.UNFILTERED and not (lacking or self.known.is_filtered):
+            lacking = (UNKNOWN_DATA,)
         yield from unfiltered_rows([copy], replace(self.verdict, unfiltered_data=lacking))
 
 

@@ -24,7 +24,7 @@ from typing import Final, Self
 
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Command, Step
-from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.system.command_lines import join_words
 from facechain.system.data_dir import PRIVATE_MODE, DataDir, usual_data_dir
 from facechain.system.errors import ExplainedError
@@ -123,6 +123,11 @@ class Known:
     related: set[bytes] = field(default_factory=set)
     """The pixel hashes of the other images that it shows, or that facechain made it from or into."""
 
+    @property
+    def explains_label(self) -> bool:
+        """Whether this says more than a file's own label that it is unfiltered, and so takes that label's place."""
+        return self.is_filtered or bool(self.unfiltered_data)
+
 
 def rows_of(fact: Fact, keys: Iterable[bytes], value: bytes = b"") -> Iterator[Row]:
     return ((key, fact, value) for key in keys)
@@ -136,8 +141,9 @@ def copy_rows(pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[Row]:
 
 
 def unfiltered_rows(images: Collection[bytes], verdict: GeneratorVerdict) -> Iterator[Row]:
-    """Yield the rows that say with which data sets these images have yet to be compared."""
-    for data in verdict.unfiltered_data:
+    """Yield the rows that say with which data sets these images have yet to be compared reliably."""
+    is_in_doubt = verdict.is_unreliable and verdict.model_reveals_faces
+    for data in verdict.unfiltered_data or [UNKNOWN_DATA] * is_in_doubt:
         yield from rows_of(Fact.UNFILTERED, images, data.encode())
 
 

@@ -94,7 +94,7 @@ class StoredImages:
         )
         if is_real:
             label_sheets(folder)
-        if OriginLabel.UNFILTERED in labels and not known:
+        if OriginLabel.UNFILTERED in labels and not any(image.explains_label for image in known):
             verdict = replace(verdict, unfiltered_data=(UNKNOWN_DATA,))
         charts = [folder / name for name in FACE_CHARTS if (folder / name).exists()]
         own = [hashes_of(chart.read_bytes())[0] for chart in charts]

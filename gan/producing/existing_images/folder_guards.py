@@ -28,7 +28,7 @@ from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdi
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.image_index import ImageIndex, Known
 from facechain.media.privacy.rules import Finding, Findings, with_known
 from facechain.system.errors import ExplainedError
 
@@ -81,7 +81,8 @@ def judge_images(
     found = with_known({Finding.CROPS: crops}, ((images[at].name, known[at]) for at in known))
     lacking = set(verdict.unfiltered_data).union(*(image.unfiltered_data for image in known.values()))
     is_unexplained = any(
-        image.label is OriginLabel.UNFILTERED and at not in known for at, image in enumerate(images)
+        image.label is OriginLabel.UNFILTERED and not known.get(at, Known()).explains_label
+        for at, image in enumerate(images)
     )
     if is_unexplained and not verdict.unfiltered_data:
         lacking.add(UNKNOWN_DATA)

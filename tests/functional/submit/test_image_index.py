@@ -13,9 +13,11 @@ from PIL import Image
 from facechain.client import NodeClient
 from facechain.client.submitting.outbox.store import OutboxBatch
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.marks.source_type_reader import SOURCES
 from facechain.media.marks.source_type_writer import with_source
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.api.auth.token_file import load_or_create_token
 from support.chain import SUBMITTER
@@ -105,6 +107,21 @@ def test_an_erased_image_does_not_come_back_with_or_without_a_watermark(typed, c
     typed(*submit(first))
     typed("erase", f"{first}/a.png", *SIGNED, "--yes")
     assert "erased" in typed(*submit(second, "--yes", "--disclose", "withheld"), code=5)
+
+
+def test_an_unfiltered_label_outlasts_a_watermark(typed, capsys):
+    write_tree("faces", {"a.png": OriginLabel.UNFILTERED.written_into(large_image())})
+    output(capsys, "certificate", "new", "Example")
+    typed("mark", "faces", "--out", "marked", "--watermark", "--disclose", "unfiltered")
+    assert "filter" in typed("produce", "--images", "faces", "--model", "made", "--out", "b", *SIGNED, code=5)
+    assert "filter" in typed(*submit("marked"), code=5)
+
+
+@pytest.mark.parametrize("is_trained", [True, False])
+def test_an_unreliable_comparison_is_remembered_if_the_generator_learned_real_faces(tmp_path, is_trained):
+    index, key = ImageIndex(tmp_path), os.urandom(32)
+    index.add(unfiltered_rows([key], GeneratorVerdict(is_unreliable=True, model_reveals_faces=is_trained)))
+    assert bool(index.look_up([[key]])) == is_trained
 
 
 def test_a_produced_copy_of_an_encrypted_image_is_refused(typed):
