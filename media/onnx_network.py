@@ -115,7 +115,7 @@ class OnnxNetwork:
             ValueError: ONNX Runtime cannot use a GPU. The message says why.
         """
         runtime = _runtime_without_telemetry()
-        if _CUDA not in runtime.get_available_providers():
+        if not runtime_has_cuda():
             reason = "this build has no CUDA support"
             if ONNX_RUNTIME_GPU in installed_onnx_runtimes():
                 reason = f"the onnxruntime package has overwritten {ONNX_RUNTIME_GPU}"
@@ -169,6 +169,11 @@ def _unloaded_provider_error(printed: str) -> CudaUnavailableError:
         advice=onnx_runtime_repair_advice(for_gpu=True),
         may_pass=not missing,
     )
+
+
+def runtime_has_cuda() -> bool:
+    """Return whether this build of ONNX Runtime is the one for GPUs."""
+    return _CUDA in _runtime_without_telemetry().get_available_providers()
 
 
 def runtime_version() -> str:

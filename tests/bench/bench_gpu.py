@@ -197,7 +197,9 @@ def main():
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tasks", nargs="*", default=["produce", "train", "filter"])
-    parser.add_argument("--release", type=Path, help="the last release's code, if git has no history here")
+    parser.add_argument(
+        "--release", type=Path, help="the folder with the last release's package, such as its .layout"
+    )
     parser.add_argument("--scale", type=float, default=1, help="multiplies the numbers of images")
     given = parser.parse_args()
 
@@ -206,6 +208,8 @@ def main():
 
     with tempfile.TemporaryDirectory(prefix="facechain-gpu-") as folder:
         release = given.release or old_release(Path(__file__).parents[2], Path(folder, "release"))
+        if not (release and (release / "facechain/__init__.py").exists()):
+            parser.error("the last release was not found; name it with --release")
         if "produce" in given.tasks:
             for name, floor in in_process(generators).items():
                 run = partial(produce, name, round(BATCHES[name] * given.scale), Path(folder, "run"))

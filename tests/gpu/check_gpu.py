@@ -3,7 +3,7 @@
     make check-gpu [ARGS="--only produce train/ppsa-plus"]
 
 The training data are generated portraits. Some presets download pretrained networks. `per_second` counts images from a
-command's start to its exit, except for `train`, where it is the speed of the steps. With `--device cpu`, the checks
+command's start to its exit, except for `train`, where it is the speed of the steps. `torchrun` needs two cards to use NCCL. With `--device cpu`, the checks
 can be rehearsed without a card.
 """
 

@@ -34,7 +34,7 @@ from facechain.gan.models.latents import latent_batch
 from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 from facechain.gan.real_faces.identities import PeopleRule
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
-from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
+from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_has_cuda, runtime_version
 from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
 from facechain.system.install_advice import install_advice
@@ -128,9 +128,13 @@ class OnnxRenderer:
             try:
                 self._network, kind = _on_gpu(generator, micro_batch), "cuda"
             except (ValueError, MemoryError, ExplainedError) as error:
-                if generator.is_portraits and isinstance(error, CudaUnavailableError) and not error.may_pass:
+                if (
+                    generator.is_portraits
+                    and isinstance(error, CudaUnavailableError)
+                    and not runtime_has_cuda()
+                ):
                     error.advice = Step(
-                        "portraits need only a PyTorch that can use the GPU, so ", install_advice("producer")
+                        "PyTorch can draw portraits on a GPU, so ", install_advice("producer")
                     )
                 refusal = _gpu_refusal(error)
                 if device != "auto":
@@ -167,7 +171,7 @@ class OnnxRenderer:
 def open_onnx_renderer(
     generator: OnnxGenerator, device: Device | str, *, micro_batch: int
 ) -> OnnxRenderer | TorchRenderer:
-    """Return a renderer on the device. PyTorch draws portraits on a GPU if it can, and ONNX Runtime all else."""
+    """Return a renderer on the device. PyTorch draws portraits on a GPU, unless ONNX Runtime's build can."""
     kind = device if isinstance(device, str) else device.torch_device.type
     most = min(
         MAX_CALL_PIXELS // (generator.width * generator.height),
@@ -175,41 +179,40 @@ def open_onnx_renderer(
     )
     check_range(f"the micro-batch for images of {generator.width}x{generator.height}", micro_batch, 1, most)
     wants_gpu = kind == "cuda" or (kind == "auto" and is_gpu_expected())
-    if wants_gpu and generator.is_portraits and (on_gpu := _portraits_on_gpu(generator, device, micro_batch)):
-        return on_gpu
+    if wants_gpu and generator.is_portraits and not runtime_has_cuda():
+        with suppress(ImportError):
+            return _portraits_with_pytorch(generator, device, micro_batch)
     return OnnxRenderer(generator, kind, micro_batch=micro_batch)
 
 
-def _portraits_on_gpu(
+def _portraits_with_pytorch(
     generator: OnnxGenerator, device: Device | str, micro_batch: int
-) -> TorchRenderer | None:
-    """Return PyTorch's renderer, unless it has no GPU or its pixels differ from the CPU's.
+) -> OnnxRenderer | TorchRenderer:
+    """Return PyTorch's renderer. With `auto`, the CPU's takes its place if there is no GPU or the pixels differ.
 
     cuDNN picks its algorithms by the shapes, and a few are not exact, so a whole micro-batch is tried.
     """
-    try:
-        import torch
+    from facechain.gan.base.device import open_device
 
-        from facechain.gan.base.device import open_device
+    from .portraits_on_gpu import PortraitGraph
+    from .torch_renderer import TorchRenderer
 
-        from .portraits_on_gpu import PortraitGraph
-        from .torch_renderer import TorchRenderer
-    except ImportError:
-        return None
-    if not torch.cuda.is_available():
-        return None
     where = (open_device(device, bf16=False) if isinstance(device, str) else device).torch_device
+    on_cpu = OnnxRenderer(generator, "cpu", micro_batch=micro_batch)
     if where.type != "cuda":
-        return None
+        return on_cpu
     latents = _trial_latents(micro_batch, generator.latent_dimension, is_portraits=True)
-    on_cpu = OnnxRenderer(generator, "cpu", micro_batch=micro_batch)(latents[:TRIAL_IMAGES])
+    expected = on_cpu(latents[:TRIAL_IMAGES])
     with suppress(KeyError, TypeError):  # another program's file may have other operators
         for uses_cudnn in (True, False):
             renderer = TorchRenderer(PortraitGraph(generator.path, where, uses_cudnn=uses_cudnn), where)
-            if np.array_equal(renderer(latents)[:TRIAL_IMAGES], on_cpu):
+            if np.array_equal(renderer(latents)[:TRIAL_IMAGES], expected):
                 return renderer
-        _warn_once("PyTorch does not use the GPU, because its portraits differ from those generated on a CPU")
-    return None
+    reason = "the GPU's portraits differ from those generated on a CPU"
+    if device != "auto":
+        raise ConfigError(reason, advice="use --device cpu")
+    _warn_once(f"generating on the CPU, because {reason}")
+    return on_cpu
 
 
 def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator:

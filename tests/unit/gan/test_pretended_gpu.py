@@ -14,7 +14,7 @@ from facechain.gan.base.device import DeviceError, open_device
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.provenance_records import read_stages
 from facechain.gan.measuring.metrics.extractors import open_network
-from facechain.gan.models.generators import portraits_on_gpu
+from facechain.gan.models.generators import onnx_generator, portraits_on_gpu
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.real_faces.datasets import open_dataset
@@ -105,11 +105,24 @@ def test_portraits_do_without_cudnn_if_its_convolutions_round(tmp_path, capsys, 
     assert torch.backends.cudnn.enabled
 
 
-def test_a_card_whose_portraits_differ_is_not_used(tmp_path, capsys, caplog, monkeypatch):
+def test_a_card_whose_portraits_differ_is_not_used(tmp_path, capsys, monkeypatch):
     monkeypatch.setitem(portraits_on_gpu._OPERATORS, "Round", torch.floor)
+    monkeypatch.setattr(onnx_generator, "is_gpu_expected", lambda: True)
+    command = ("generate", "--count=1", "--micro-batch=1", f"--out={tmp_path}")
     with pretend_cuda(A100):
-        assert run(["generate", "--count=1", "--micro-batch=1", "--device=cuda", f"--out={tmp_path}"]) == 3
-    assert "portraits differ" in caplog.text
+        assert run([*command, "--device=cuda"]) == 3
+        assert "portraits differ" in capsys.readouterr().err
+        assert output(capsys, *command)["device"] == "cpu"
+
+
+@pytest.mark.skipif(torch.cuda.is_available(), reason="it needs a machine without a GPU")
+def test_portraits_wait_for_a_card_that_is_not_there_yet(tmp_path, capsys):
+    command = ["generate", "--count=1", "--device=cuda"]
+    codes = [
+        run([*command, f"--generator={name}", f"--out={tmp_path}"]) for name in ("portraits", "celeba-32")
+    ]
+    assert codes[0] == codes[1]
+    assert capsys.readouterr().err.count("found no CUDA device") == 2
 
 
 def test_private_training_clips_in_full_precision(data, tmp_path, capsys, monkeypatch):

@@ -368,6 +368,7 @@ def test_a_gpu_draws_portraits_only_if_they_equal_the_cpus(
     asked = []
     driver.touch()
     monkeypatch.setattr(loaded.network, "on_cuda", Card)
+    monkeypatch.setattr(onnx_generator, "runtime_has_cuda", lambda: True)
     device = Renderer(loaded, seed=SEED, device="auto", micro_batch=4).facts["device"]
     assert asked == [{"use_tf32": "0", "cudnn_conv_algo_search": search} for search in errors]
     assert (device, len(caplog.records)) == (("cpu", 1) if reason else ("cuda", 0))
