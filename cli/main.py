@@ -55,7 +55,7 @@ _SECTIONS: Final = {
     },
     "Make and publish a data set (generating faces needs the 'generate' extra)": {
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
-        "cli.production.select:select": "Make a new batch from the faces that you choose.",
+        "cli.production.select:select": "Make a new batch from part of another.",
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
         "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
         "cli.registry.outbox:outbox": "List and drop the batches that you submitted.",

@@ -19,15 +19,17 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from facechain.gan.base.errors import BatchFolderError
     from facechain.gan.models.generators.portraits import Portraits
     from facechain.gan.producing.batch_records import ProducedBatch
     from facechain.gan.producing.curating.select import SelectedBatch, select
     from facechain.gan.producing.production import produce
 
-__all__ = ("Portraits", "ProducedBatch", "SelectedBatch", "produce", "select")
+__all__ = ("BatchFolderError", "Portraits", "ProducedBatch", "SelectedBatch", "produce", "select")
 
 if not TYPE_CHECKING:  # imported on first use, because most commands need neither NumPy nor ONNX Runtime
     _MODULES = {
+        "BatchFolderError": "base.errors",
         "Portraits": "models.generators.portraits",
         "ProducedBatch": "producing.batch_records",
         "SelectedBatch": "producing.curating.select",

@@ -39,7 +39,7 @@ class LongNameOption(click.Option):
         return super().resolve_envvar_value(ctx) or os.environ.get(f"{ctx.auto_envvar_prefix}_{long_name}")
 
 
-class ListOption(click.Option):
+class ListOption(LongNameOption):
     """An option that takes a list, and may be repeated. The command receives a tuple of the values as given.
 
     Its environment variable counts as one value. click would split it, even within a path.

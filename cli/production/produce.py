@@ -28,9 +28,6 @@ from facechain.cli.errors import UsageError, advice_of, changed_command
 from facechain.client.base.asyncio_bridge import run_offline
 from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.consensus.base.steps import Step
-from facechain.media.dataset.folder_damage import lacks_images
-from facechain.media.dataset.layout import REGISTRATION_FILE
-from facechain.media.dataset.selections import select_advice
 from facechain.media.disclosure import PrivacyRefusedError
 from facechain.node.base.interpreter_tuning import tuned_interpreter
 
@@ -107,11 +104,8 @@ def produce(
         key = default_key(target.data_dir, other_way="--no-submit")
     check_options(options, request, submit=submit, key=key, data_dir=target.data_dir)
     schedule.check(submit=submit, of_one_batch=of_one_batch(options, replaces))
-    if submit and lacks_images(out) and not (out / REGISTRATION_FILE).exists():
-        raise UsageError(
-            f"images were deleted from {out}, and this command would restore and register them",
-            advice=Step(select_advice(out), ". To restore them, add --no-submit"),
-        )
+    if submit:
+        _check_none_deleted(out)
     predecessor = read_predecessor(replaces, target)
     request = replace(
         request, key_name=key or "", wait=int(wait), title=options.title, disclose=options.disclose
@@ -149,6 +143,18 @@ def produce(
                 as_json=as_json,
                 verbose=verbose,
             )
+
+
+def _check_none_deleted(out: Path) -> None:
+    from facechain.media.dataset.folder_damage import lacks_images
+    from facechain.media.dataset.layout import REGISTRATION_FILE
+    from facechain.media.dataset.selections import select_advice
+
+    if lacks_images(out) and not (out / REGISTRATION_FILE).exists():
+        raise UsageError(
+            f"images were deleted from {out}, and this command would restore and register them",
+            advice=Step(select_advice(out), ". To restore them, add --no-submit"),
+        )
 
 
 def _produce_once(

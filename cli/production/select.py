@@ -62,10 +62,11 @@ def select(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Make a new batch from part of another, with its labels, terms and proof.
+    """Make a new batch from part of another.
 
-    BATCH is a folder that `produce` wrote, or a set of yours that you fetched. It is not changed. By default, the
-    new batch has the images that are still there, so you can delete the others in your file manager first.
+    It keeps the labels, the terms and the proof. BATCH is a folder that `produce` wrote, or a set of yours that you fetched.
+    BATCH is not changed. By default, the new batch has the images that are still there, so you can delete the
+    others in your file manager first.
     """
     from facechain.gan.producing.curating.select import select as select_images
 

@@ -8,6 +8,7 @@ Run: PYTHONPATH=tests python tests/bench/bench_select.py [IMAGES [FILE_BYTES ...
 
 import json
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -57,12 +58,13 @@ def measure(count: int, size_bytes: int) -> dict[str, float]:
     with tempfile.TemporaryDirectory() as name:
         root, times = Path(name), {hash_and_copy: [], select: []}
         batch = make_batch(root, count, size_bytes)
-        for number in range(3):
+        for _ in range(3):
             for work, found in times.items():
                 sync_tree(root)
                 start = time.perf_counter(), time.process_time()
-                work(batch, root / f"{work.__name__}-{number}")
+                work(batch, root / "out")
                 found.append((time.perf_counter() - start[0], time.process_time() - start[1]))
+                shutil.rmtree(root / "out")
     (floor, floor_cpu), (seconds, cpu) = (map(median, zip(*found, strict=True)) for found in times.values())
     figures = {
         "floor_seconds": floor,

@@ -20,11 +20,12 @@ from facechain.media.dataset.card import PORTRAITS_TERMS
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.privacy.charts import hashes_of
 from facechain.media.privacy.image_index import ImageIndex
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.chain import PRODUCER
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.onnx_generators import write_generator
-from support.submitting import images
+from support.submitting import images, serve
 
 pytestmark = pytest.mark.usefixtures("image_node")
 
@@ -299,3 +300,22 @@ def test_produce_restores_deleted_images_but_not_those_that_a_selection_left_out
 def test_selecting_loads_no_pytorch():
     program = "import sys; from facechain.gan import select; select('batch', 'chosen'); sys.exit('torch' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_selection_of_a_private_batch_is_published_later_with_its_proof(capsys):
+    output(capsys, *OWN, "--private", "--out", "private")
+    select("private", "chosen", drop=1)
+    publish(capsys, "chosen", "--disclose", "withheld")
+    assert run(["audit", "got", "--regenerate", "--generator", "own.onnx"]) == 0
+    assert "from a batch of 4" in Path("got/README.md").read_text()
+
+
+def test_fetched_batch_of_several_parts_becomes_one_selection(capsys, monkeypatch, tmp_path, request):
+    small = serve(monkeypatch, tmp_path / "small-objects", max_statement_bytes=4_096)
+    request.addfinalizer(lambda: small.__exit__(None, None, None))
+    small.node.blocks_after_submit = 1
+    write_document(tmp_path / "data/genesis.json", GenesisDocument.of(small.genesis))
+    output(capsys, *OWN, "--count", "40", "--out", "own")
+    publish(capsys, "own")
+    assert len(json.loads(Path("got/registration.json").read_text())["parts"]) > 1
+    assert list(read_records(select("got", "chosen", drop=0).path)) == list(read_records(Path("own")))[1:]
