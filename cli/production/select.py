@@ -94,7 +94,7 @@ def select(
 
 def _say_next_steps(selected: SelectedBatch) -> None:
     if selected.dropped and selected.can_regenerate:
-        say("note: anyone with the generator and the public seed can make a dropped face again")
+        say("note: once the seed is public, anyone with the generator can make a dropped face again")
     submit = ("submit", "--batch", selected.path)
     if (original := selected.original) is None:
         say_next(Step("to register the batch, run ", signing_command(*submit)))

@@ -62,10 +62,15 @@ class Chooser:
                 raise ConfigError(f"{path} does not exist, and is not the name of an image")
             yield from found
         elif path.is_dir():
-            files = (
-                file for file in path.iterdir() if is_image_name(file.name) and not is_system_file(file.name)
+            folder = path / IMAGES if (path / IMAGES).is_dir() else path
+            files = sorted(
+                file
+                for file in folder.iterdir()
+                if is_image_name(file.name) and not is_system_file(file.name)
             )
-            yield from map(self._index_of, sorted(files))
+            if not files:
+                raise ConfigError(f"there are no images directly in {folder}")
+            yield from map(self._index_of, files)
         elif is_image_name(path.name):
             yield self._index_of(path)
         else:

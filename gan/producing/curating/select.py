@@ -59,7 +59,7 @@ class SelectedBatch:
     original: str | None
     """The id of the batch from which the images were selected, if that is registered. Pass it as `replaces`."""
     can_regenerate: bool
-    """Whether the batch publishes a seed with which anyone who has the generator can make a dropped image again."""
+    """Whether anyone who has the generator can make a dropped image again, once the seed is public."""
 
     def __fspath__(self) -> str:
         return str(self.path)
@@ -126,7 +126,7 @@ def select(
         dropped=len(original.records) - len(places),
         terms=terms,
         original=None if original.registration is None else original.registration.batch.hex(),
-        can_regenerate=original.facts.seed is not None and original.facts.micro_batch > 0,
+        can_regenerate=original.facts.micro_batch > 0,
     )
 
 

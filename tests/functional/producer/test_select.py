@@ -155,6 +155,7 @@ def test_images_are_chosen_by_file_copy_name_number_and_label():
     assert indices(
         select("batch", "a", drop=["flawed", "batch/images/00000000.png", "00000001.png", 2, "3"])
     ) == [5, 6, 7]
+    assert indices(select("batch", "not-a", drop="a")) == [0, 1, 2, 3, 4]
     young = {"0-2", "3-9", "10-19"}
     wanted = [
         row for row in read_metadata(Path("batch")) if row["sex"] == "female" and row["age"] not in young
@@ -170,6 +171,7 @@ def test_images_are_chosen_by_file_copy_name_number_and_label():
         ({"keep": []}, "none of the 8 images"),
         ({"drop": 8}, "has no image 00000008.png"),
         ({"drop": "flawd.txt"}, "flawd.txt does not exist"),
+        ({"drop": "."}, "no images directly in"),
         ({"drop": "list.txt"}, "line 2 of list.txt"),
         ({"drop": "other/00000001.png"}, "not an unchanged copy"),
         ({"with_labels": "hat=yes"}, "labels: cluster, "),
@@ -265,7 +267,7 @@ def test_private_batch_stays_private_and_keeps_its_verdict(capsys):
         "verdict": {"unfiltered_data": ["unknown"], "model_reveals_faces": True, "has_few_faces": True}
     }
     Path("private/batch.json").write_text(json.dumps(content))
-    assert not select("private", "chosen", drop=0).can_regenerate
+    assert select("private", "chosen", drop=0).can_regenerate
     same = content.keys() - {"count", "manifest_sha256", "stages"}
     assert {name: described("chosen")[name] for name in same} == {name: content[name] for name in same}
     assert not Path("chosen/perceptual.bin").exists()
@@ -314,7 +316,7 @@ def test_fetched_batch_of_several_parts_becomes_one_selection(capsys, monkeypatc
     small = serve(monkeypatch, tmp_path / "small-objects", max_statement_bytes=4_096)
     request.addfinalizer(lambda: small.__exit__(None, None, None))
     small.node.blocks_after_submit = 1
-    write_document(tmp_path / "data/genesis.json", GenesisDocument.of(small.genesis))
+    write_document(tmp_path / "data/genesis.json", GenesisDocument.of(small.genesis), replace_existing=True)
     output(capsys, *OWN, "--count", "40", "--out", "own")
     publish(capsys, "own")
     assert len(json.loads(Path("got/registration.json").read_text())["parts"]) > 1
