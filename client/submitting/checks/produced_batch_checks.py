@@ -13,7 +13,7 @@ from facechain.client.base.errors import ClientError, NotFoundError, UsageError
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.batch_index import generation_of
 from facechain.client.submitting.outbox.seed_uses import (
-    is_published_late,
+    is_seed_judged_by_gate,
     last_index,
     uses_at_node,
     uses_in_outbox,
@@ -63,7 +63,7 @@ def _published_seed(draft: Draft) -> bytes | None:
     """Return the seed that the batch would publish, if its images were generated from it."""
     if draft.seed is None or generation_of(draft).get("seed_commitment") != seed_commitment(draft.seed).hex():
         return None
-    return None if is_published_late(draft) else draft.seed
+    return None if is_seed_judged_by_gate(draft) else draft.seed
 
 
 async def _check_own_selection(client: NodeApi, draft: Draft) -> None:

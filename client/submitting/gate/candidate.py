@@ -21,6 +21,7 @@ from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
 from facechain.consensus.base.bounded_json import parse_json
+from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX
 from facechain.media.dataset.file_list import FileList
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Draft, OutboxBatch
-    from facechain.consensus.image_records import Records
     from facechain.media.privacy.image_index import Known
     from facechain.system.data_dir import DataDir
 
@@ -60,6 +60,8 @@ class Candidate:
     content: PrivateContent
     draft: Draft | None = None
     """The batch's description, if the images are a batch of this data directory."""
+    records: Records = field(default_factory=lambda: Records(b""))
+    """The records of that batch."""
     _waiting: Mapping[bytes, ErasedFile] = field(default_factory=dict, init=False)
     """The files whose erasure was still in no block just before `statuses` asked the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
@@ -110,6 +112,7 @@ class Candidate:
             describe=describe,
             content=content,
             draft=draft,
+            records=records,
         )
 
     @property

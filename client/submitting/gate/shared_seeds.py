@@ -1,4 +1,4 @@
-"""Finds the other private batches whose images anyone could generate once a private batch is published with its seed."""
+"""Finds the private batches whose images anyone could generate once a selection or a private batch reveals its seed."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -12,7 +12,8 @@ from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.batch.parallel_hashing import IMAGES_MAX
 from facechain.client.submitting.outbox.batch_index import generation_of
 from facechain.client.submitting.outbox.seed_uses import (
-    is_published_late,
+    is_generated_selection,
+    is_seed_judged_by_gate,
     last_index,
     uses_at_node,
     uses_in_outbox,
@@ -35,20 +36,30 @@ if TYPE_CHECKING:
 
 async def in_shared_seed(batch: Candidate) -> Facts:
     draft = batch.draft
-    if draft is None or draft.seed is None or not await in_thread(is_published_late, draft):
+    if draft is None or draft.seed is None or not await in_thread(is_seed_judged_by_gate, draft):
         return Facts(found={})
-    at_node: list[SeedUse] = []
+    commitment, at_node, dropped = seed_commitment(draft.seed), list[SeedUse](), list[SeedUse]()
     try:
         if batch.client is not None:
-            at_node = await uses_at_node(batch.client, seed_commitment(draft.seed))
+            at_node = await uses_at_node(batch.client, commitment)
+            if at_node and is_generated_selection(
+                draft
+            ):  # its range of people includes those that it dropped
+                dropped = await uses_at_node(batch.client, commitment, unless_in=batch.records)
     except ClientError:
-        if not await in_thread(_revealed, batch, draft, draft.seed, at_node):
+        if not await in_thread(_revealed, batch, draft, draft.seed, at_node, dropped):
             raise
-    return Facts(found={Finding.SHARED_SEED: await in_thread(_revealed, batch, draft, draft.seed, at_node)})
+    names = await in_thread(_revealed, batch, draft, draft.seed, at_node, dropped)
+    return Facts(found={Finding.SHARED_SEED: names})
 
 
-def _revealed(batch: Candidate, draft: Draft, seed: bytes, at_node: Sequence[SeedUse]) -> list[str]:
-    """Name the submitted batches that have other images, or else any batches that have other people."""
+def _revealed(
+    batch: Candidate, draft: Draft, seed: bytes, at_node: Sequence[SeedUse], dropped: Sequence[SeedUse]
+) -> list[str]:
+    """Name the submitted batches that have other images, or else any batches that have other people.
+
+    `dropped` are the batches at the node that have images which a selection lacks.
+    """
     commitment, outbox, folder = seed_commitment(seed), batch.outboxes[-1], Path(draft.path)
     submitted = [*at_node, *uses_in_outbox(outbox, commitment, draft.network)]
     if any(use.public for use in submitted):
@@ -58,12 +69,12 @@ def _revealed(batch: Candidate, draft: Draft, seed: bytes, at_node: Sequence[See
         with suppress(CheckFailedError, OSError):
             if not other.public and not pixels.issuperset(saved.records().pixel_hashes()):
                 names.add(other.source)
-    own = SeedUse.of(generation_of(draft), last_index(_records_in(folder)), public=True)
+    own = SeedUse.of(generation_of(draft), last_index(batch.records), public=True)
     seeds = SeedStore(folder=DataDir(root=outbox.data_dir).seeds)
     if selected_from(draft.batch_details):  # a source that was never submitted is only a working copy
         sources = (use.next_person for use in seeds.uses(seed) if use.includes(own) and use not in submitted)
         own = replace(own, next_person=min(sources, default=own.next_person))
-    uses = seeds.revealed_by(own, seed, submitted)
+    uses = [*seeds.revealed_by(own, seed, submitted), *dropped]
     for beside in private_batches(folder.parent, commitment) if uses else ():
         with suppress(ClientError, DecodeError, FileRejected):
             if not pixels.issuperset(_records_in(beside).pixel_hashes()):

@@ -170,6 +170,87 @@ def test_selection_is_refused_only_if_its_source_is_registered(capsys, dropped):
     assert run(["audit", "got", "--regenerate"]) == 0
 
 
+def split(capsys, *privacy, **selections):
+    """Produce four faces without submitting them, and select the given indices into a folder each."""
+    source = ("--generator", "g.onnx", "--micro-batch", "2", "--count", "4", *privacy)
+    output(capsys, "produce", *source, "--no-submit", "--out", "all")
+    for name, indices in selections.items():
+        output(capsys, "select", "all", *(f"--keep={index}" for index in indices), "--out", name)
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+@pytest.mark.parametrize(
+    "privacy, private, option",
+    [
+        ((), "test", "--private"),
+        ((), "overlap", "--encrypt"),
+        ((), "all", "--private"),
+        (("--private",), "test", "--private"),
+    ],
+)
+def test_selection_is_refused_if_a_private_registration_has_a_dropped_face(
+    capsys, data_dir, *, has_outbox, privacy, private, option
+):
+    split(capsys, *privacy, test=[0, 1], overlap=[1, 3], train=[2, 3])
+    output(capsys, "submit", "--batch", private, *SIGNED, option)
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    command = ("submit", *SIGNED, *(WITHHELD if privacy or private != "test" else ()), "--batch")
+    for rest in (("train", "--dry-run"), ("train", "--yes"), (str(zipped("train")),)):
+        message = refusal(capsys, *command, *rest)
+        assert "another private batch" in message
+        assert f"/{private}" in message or not has_outbox
+    assert published(capsys) == []
+    assert output(capsys, *command, "train", "--disclose", "seed")["publication"] == "published"
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+@pytest.mark.parametrize("option", ["--private", "--encrypt"])
+def test_selection_may_contain_a_private_one(capsys, data_dir, has_outbox, option):
+    split(capsys, part=[2], train=[0, 2, 3])
+    for name in ("part", "train"):
+        output(capsys, "submit", "--batch", name, *SIGNED, option)
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    assert output(capsys, *publish("train"))["publication"] == "published"
+
+
+@pytest.mark.parametrize("privacy", [(), ("--private",)])
+def test_selection_is_published_beside_working_copies(capsys, privacy):
+    split(capsys, *privacy, test=[1, 3], train=[0, 2])
+    command = ("submit", "--batch", "train", *SIGNED, *(WITHHELD if privacy else ()))
+    assert output(capsys, *command)["publication"] == "published"
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_selection_is_published_once_its_seed_is_public(capsys, data_dir, has_outbox):
+    split(capsys, test=[0, 1], train=[2, 3])
+    output(capsys, "submit", "--batch", "test", *SIGNED, "--private")
+    output(capsys, *publish("all"))
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    assert output(capsys, "submit", "--batch", "train", *SIGNED)["publication"] == "published"
+
+
+def test_selection_that_waited_for_the_node_is_still_refused(capsys, data_dir, silent):
+    split(capsys, test=[0, 1], train=[2, 3])
+    output(capsys, "submit", "--batch", "test", *SIGNED, "--private")
+    shutil.rmtree(data_dir / "outbox")
+    assert run(["submit", "--batch", "train", *SIGNED, "--api", silent]) == 4
+    assert "another private batch" in refusal(capsys, "submit", "--resume", *SIGNED)
+    assert published(capsys) == []
+
+
+def test_selection_of_existing_images_reveals_no_other(capsys):
+    write_tree("faces", {f"{number}.png": image(number) for number in range(3)})
+    source = ("--images", "faces", "--model", "m", "--cluster-by", "pixels")
+    output(capsys, "produce", *source, "--no-submit", "--out", "all")
+    output(capsys, "select", "all", "--keep", "0", "--out", "test")
+    output(capsys, "select", "all", "--drop", "0", "--out", "train")
+    output(capsys, "submit", "--batch", "test", *SIGNED, "--private")
+    assert output(capsys, "submit", "--batch", "train", *SIGNED)["publication"] == "published"
+
+
 def test_private_sample_of_the_batch_is_no_obstacle(capsys):
     seed = output(capsys, *OWN, "--out", "sample")["seed"]
     output(capsys, *OWN, "--count", "4", "--seed", seed, "--out", "all")
