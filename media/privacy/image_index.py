@@ -188,6 +188,8 @@ class ImageIndex:
         """
         try:
             with _connected, closing(self._connect(in_memory=in_memory)) as database, database:
+                # Otherwise a power cut could bring back the journal, which would undo the last transaction.
+                database.execute("PRAGMA synchronous = EXTRA")
                 if not (version := database.execute("PRAGMA user_version").fetchone()[0]):
                     database.executescript(_SCHEMA)
                 elif version != VERSION:
