@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.payloads import MAX_BATCH_RECORDS
 from facechain.gan.base.errors import ConfigError
 from facechain.media.portraits.options import PortraitOptions
 from facechain.system.data_dir import DataDir, usual_data_dir
@@ -110,6 +109,8 @@ class BatchOptions:
             )
         if self.publish_model and not self.public:
             raise ConfigError(NOT_FOR_PRIVATE, advice="omit --publish-model, or make the batch public")
+        from facechain.consensus.payloads import MAX_BATCH_RECORDS
+
         if self.count > MAX_BATCH_RECORDS:
             raise ConfigError(
                 f"a batch can contain at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
