@@ -51,11 +51,13 @@ async def find_erased(
     found: Sequence[ImageStatus],
     waiting: Mapping[bytes, ErasedFile],
     describe: Callable[[int], str],
+    was_withheld: bool = False,
 ) -> ErasedImages:
     """Find the images that an erasure covers. If a dry run does not know its key, every key's erasures count.
 
     `found` has the status of each image's pixels, and `waiting` the `unconfirmed_erasures` from just before that.
-    `file_hashes` is None for encrypted files, which are new whatever their images are.
+    `file_hashes` is None for encrypted files, which are new whatever their images are. Files that
+    were withheld (`was_withheld`) count as new too, since their registration has not made them or their seed public.
     """
     waiting_pixels = {file.pixel_hash for file in waiting.values()}
     suspects = {
@@ -69,7 +71,8 @@ async def find_erased(
         for index, file in zip(list(suspects), files, strict=True):
             if file.file_state is FileState.ERASED or file.hash in waiting:
                 erased[describe(index)] = None
-            if file.file_state is not None or file.hash in waiting:  # its first registration decides
+            is_registered = file.file_state is not None or file.hash in waiting
+            if is_registered and not was_withheld:  # its first registration decides
                 del suspects[index]
     if not suspects:
         return ErasedImages(files=list(erased))
@@ -79,7 +82,7 @@ async def find_erased(
         barring = [file for file in barring if file.author in keys]
     barred = {file.pixel_hash for file in barring}
     copies = dict.fromkeys(describe(at) for at, image in suspects.items() if image.hash in barred)
-    return ErasedImages(list(erased), list(copies))
+    return ErasedImages([name for name in erased if name not in copies], list(copies))
 
 
 def barred_reason(copies: Sequence[str], key: str) -> str:

@@ -17,7 +17,7 @@ from facechain.client.submitting.checks.erased_pixels import (
     find_erased,
     unconfirmed_erasures,
 )
-from facechain.client.submitting.outbox.batch_index import BatchIndex
+from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
 from facechain.consensus.base.bounded_json import parse_json
@@ -26,6 +26,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.media.disclosure import Disclosure
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.privacy.rules import Finding
 from facechain.system.errors import ExplainedError
@@ -199,6 +200,7 @@ class Candidate:
             return ErasedImages()
         if self._erasures is None:
             found = await self.statuses(client)
+            is_produced = self.draft is not None and bool(generation_of(self.draft))
             self._erasures = await find_erased(
                 client,
                 self.author,
@@ -206,6 +208,7 @@ class Candidate:
                 found=found,
                 waiting=self._waiting,
                 describe=lambda at: self.name_of(self.shown[at][0]),
+                was_withheld=is_produced and Disclosure.WITHHELD in self.disclose,
             )
         return self._erasures
 

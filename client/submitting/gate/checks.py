@@ -137,7 +137,9 @@ async def _refuse_erased_pixels(batch: Candidate) -> None:
         return
     for saved, draft in batch.earlier:
         is_same = own is not None and (draft.author, draft.manifest_hash) == (own.author, own.manifest_hash)
-        if own is not None and is_same and draft.is_encrypted == own.is_encrypted and saved.is_signed:
+        if own is None or not is_same or not saved.is_signed:
+            continue
+        if draft.is_encrypted == own.is_encrypted and draft.public == own.public:
             return
     step = f"leave these images out. If the files were erased only because of their metadata, submit the images with {ANOTHER_KEY}"
     raise PixelsErasedError.of([Refusal(reason=barred_reason(copies, "this key"), safer_step=step)])
