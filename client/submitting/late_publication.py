@@ -65,7 +65,7 @@ def as_published(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) ->
             advice="use the data directory with which you produced the batch, or copy the seed to "
             f"{seeds.folder / folder.seed_commitment.hex()}.seed",
         )
-    return _with_registered_details(outbox, replace(folder, public=True, seed=seed))
+    return _with_registered_details(outbox, replace(folder, public=True, seed=seed), request.network)
 
 
 def with_published_labels(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> BatchFolder:
@@ -96,12 +96,13 @@ def _seeds(outbox: Outbox, request: SubmitRequest) -> SeedStore:
     return SeedStore(folder=(request.data_dir or DataDir(root=outbox.data_dir)).seeds)
 
 
-def _with_registered_details(outbox: Outbox, folder: BatchFolder) -> BatchFolder:
+def _with_registered_details(outbox: Outbox, folder: BatchFolder, network: bytes | None) -> BatchFolder:
     """Add the title and the predecessor that `submit` gave the private registration, since the folder lacks them."""
     details = {
         name: value
         for saved, draft in BatchIndex(outbox).with_any([folder.manifest_hash])
         if saved.is_signed and draft.manifest_hash == folder.manifest_hash and not draft.public
+        if network in {None, draft.network}
         for name, value in draft.batch_details
         if name in {TITLE_DETAIL, REPLACES_DETAIL}
     }

@@ -12,12 +12,14 @@ from facechain.cli.main import run
 from facechain.cli.operate.upload_registration import register
 from facechain.client import DisclosureRefusedError, NodeClient
 from facechain.media.anonymization import ALIGNED, anonymize_files
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.system.data_dir import DataDir
 from support.chain import SUBMITTER
 from support.cluster_charts import skip_charts
 from support.commands import joined, output
 from support.folder_trees import image, write_tree
 from support.onnx_generators import write_generator
+from support.submitting import serve
 
 SIGNED = ("--key", "sam", "--wait", "1")
 PRIVATE = ("produce", "--micro-batch", "2", "--private", *SIGNED)
@@ -268,6 +270,45 @@ def test_batch_that_waited_for_the_node_still_passes_the_gate(capsys, data_dir, 
     assert run(publish("batch", "--api", silent)) == 4
     assert "another private batch" in refusal(capsys, "submit", "--resume", *SIGNED)
     assert published(capsys) == []
+
+
+@pytest.mark.parametrize(
+    "privacy, option", [(("--private",), "--encrypt"), (("--private",), "--private"), ((), "--encrypt")]
+)
+def test_erased_faces_are_not_published_later(capsys, data_dir, privacy, option):
+    split(capsys, *privacy)
+    output(capsys, "submit", "--batch", "all", *SIGNED, "--private")
+    output(capsys, "erase", output(capsys, "submit", "--batch", "all", *SIGNED, option)["batch"], *SIGNED)
+    for last in ("--dry-run", "--yes"):
+        assert "can never publish those pixels again" in refusal(capsys, *publish("all", last))
+    shutil.rmtree(data_dir / "outbox")
+    assert "can never publish those pixels again" in refusal(capsys, *publish("all", "--yes"))
+    assert published(capsys) == []
+
+
+def test_erasure_of_other_faces_or_after_publication_is_no_obstacle(capsys):
+    output(capsys, "erase", output(capsys, *OWN, "--out", "other")["receipt"]["batch"], *SIGNED)
+    output(capsys, *OWN, "--out", "batch")
+    output(capsys, "submit", "--batch", "batch", *SIGNED, "--encrypt")
+    link = output(capsys, *publish("batch"))["link"]
+    output(capsys, "erase", "batch/images/00000000.png", *SIGNED, "--yes")
+    assert output(capsys, *publish("batch"))["link"] == link
+
+
+def test_title_and_predecessor_on_another_network_are_not_taken(capsys, data_dir, monkeypatch, tmp_path):
+    first = output(capsys, *OWN, "--out", "old")["receipt"]["batch"]
+    output(capsys, *OWN, "--no-submit", "--out", "batch")
+    output(capsys, "submit", "--batch", "batch", *SIGNED, "--title", "Rehearsal", "--replaces", first)
+    other = serve(monkeypatch, tmp_path / "other-objects", name="other")
+    try:
+        other.node.blocks_after_submit = 1
+        (data_dir / "genesis.json").unlink()
+        write_document(data_dir / "genesis.json", GenesisDocument.of(other.genesis))
+        receipt = output(capsys, *publish("batch"))
+        assert receipt["title"] is None
+        assert receipt.get("replaces") is None
+    finally:
+        other.__exit__(None, None, None)
 
 
 def test_authors_labels_need_their_option(capsys):
