@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.errors import UsageError
 from facechain.consensus.audit.model_terms import (
     CELEBA_TERMS,
+    DECLARED_ORIGIN,
     FROM_PORTRAITS_TERMS,
     TERMS,
     added_terms,
@@ -31,7 +32,9 @@ if TYPE_CHECKING:
 
     from .batch_reader import BatchFolder
 
-_BUILT_IN_TERMS: Final = (CELEBA_TERMS, FROM_PORTRAITS_TERMS, PORTRAITS_TERMS)
+_RESTRICTIONS: Final = (CELEBA_TERMS, FROM_PORTRAITS_TERMS)
+"""The built-in terms that grant no permission."""
+_BUILT_IN_TERMS: Final = (*_RESTRICTIONS, PORTRAITS_TERMS)
 
 
 def with_title(folder: BatchFolder, title: str | None) -> BatchFolder:
@@ -143,6 +146,7 @@ def with_inherited(
 
     The terms that are `stated` now, even empty ones, replace those that the author stated before. The earlier
     generator's terms stay with bare images, whereas a batch with a generator of its own has that one's.
+    The images of `produce --images` may be the earlier generator's, so they keep its restrictions unless they have terms.
     """
     details = {stage.label: stage.details for stage in folder.stages}
     own = dict(details.get(folder.model or "", ())).get(TERMS)
@@ -152,7 +156,10 @@ def with_inherited(
         or any(item.stage_type is StageType.GENERATION for item in folder.stages)
     ):
         folder = with_terms(folder, stated or None)
-        terms = _stated_by_author(terms) if stated is None and not _stated_by_author(own) else None
+        is_unknown = not own and any(DECLARED_ORIGIN in stage.details for stage in folder.stages)
+        kept = next(filter((terms or "").startswith, _RESTRICTIONS), None) if is_unknown else None
+        inherited = _stated_by_author(terms) if stated is None and not _stated_by_author(own) else None
+        terms = joined_terms(kept, inherited)
     elif stated is not None:
         terms = joined_terms(next(filter((terms or "").startswith, _BUILT_IN_TERMS), None), stated.strip())
     if terms is not None and folder.model in {None, *details}:  # a model that is on the chain cannot get any

@@ -172,6 +172,17 @@ def test_bare_images_keep_the_terms_of_the_earlier_generators_ancestor(
     assert newest_terms(capsys) == PORTRAITS_TERMS
 
 
+@pytest.mark.parametrize("options, terms", [((), CELEBA_TERMS), (("--terms", "CC0"), "CC0")])
+def test_produced_version_of_existing_images_keeps_a_restriction(capsys, monkeypatch, options, terms):
+    skip_cluster_files(monkeypatch)
+    first = output(capsys, "produce", "--generator", "celeba-32", "--count", "3", "--out", "v1", *SIGNED)
+    shutil.copytree("v1/images", "picked", ignore=shutil.ignore_patterns("00000001.png"))
+    source = ("--images", "picked", "--model", "m", "--cluster-by", "pixels", *options)
+    output(capsys, "produce", *source, "--out", "v2", "--replaces", first["receipt"]["link"], *SIGNED)
+    assert newest_terms(capsys) == terms
+    assert run(["audit", "v2"]) == 0
+
+
 def test_strangers_attachment_does_not_keep_a_batch_from_being_removed(capsys, data_dir):
     Keystore(data_dir / "keys").add("other", PRODUCER, None)
     write_tree("ours", {"0.png": image(0)})
