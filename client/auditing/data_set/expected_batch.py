@@ -121,8 +121,8 @@ class ExpectedBatch:
         try:
             with ThreadPoolExecutor(1) as thread:  # the caller's event loop may be running
                 linked = thread.submit(lambda: asyncio.run(self._title())).result()
-        except ClientError:
-            return "the link's node could not say whether it has the linked one's title"
+        except ClientError:  # `verify` must work offline
+            return None
         return (
             "it has the linked one's title"
             if (linked or "").casefold().split() == title.casefold().split()
