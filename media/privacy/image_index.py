@@ -28,6 +28,7 @@ from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdi
 from facechain.system.command_lines import join_words
 from facechain.system.data_dir import PRIVATE_MODE, DataDir, usual_data_dir
 from facechain.system.errors import ExplainedError
+from facechain.system.file_access import open_descriptor
 from facechain.system.files.synced import make_folders
 from facechain.system.fork_barrier import lock_that_delays_forks
 
@@ -217,7 +218,7 @@ class ImageIndex:
             return copy
         if not self.path.exists():
             make_folders(self.path.parent, mode=PRIVATE_MODE)
-            self.path.touch(mode=0o600)
+            os.close(open_descriptor(self.path, os.O_CREAT | os.O_WRONLY, 0o600))
         return sqlite3.connect(self.path, timeout=BUSY_SECONDS, isolation_level="IMMEDIATE")
 
     def add(self, *rows: Iterable[Row]) -> None:
