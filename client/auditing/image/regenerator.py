@@ -107,7 +107,7 @@ def _how_to_run(provenance: Provenance) -> str:
         return f"; to run it anyway, pass {options}"
     if (published := PublishedModel.of(provenance)) is not None:
         return f"; to run it anyway, fetch it with --include-model, and pass {options} --generator {published.name}"
-    return ", and was not published, so only someone who has its file can run it, with --generator"
+    return "; if you have its file, pass --generator"
 
 
 @cache

@@ -41,8 +41,8 @@ async def test_what_is_no_role_no_key_and_no_height_is_refused() -> None:
         for path, expected in (
             (f"/v1/proofs/roles/miner/{key}", "admin, producer, submitter, viewer"),
             ("/v1/proofs/roles/producer/abc", "64 hex digits"),
-            ("/v1/proofs/headers?first=0", "1 to 9223372036854775807"),
-            ("/v1/proofs/headers?limit=5001", "a whole number from 0 to 5000"),
+            ("/v1/proofs/headers?first=0", "a whole number from 1 to 9223372036854775807"),
+            ("/v1/proofs/headers?limit=5001", "a whole number from 1 to 5000"),
         ):
             error = (await served.get(path, status=400))["error"]
             assert (error["code"], error["expected"]) == ("bad-request", expected)

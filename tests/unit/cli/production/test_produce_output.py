@@ -59,11 +59,12 @@ def test_the_default_is_one_cluster_for_every_eight_images(capsys, options, clus
 
 
 @pytest.mark.usefixtures("no_charts")
-def test_the_progress_line_names_each_step_and_counts_each_encoded_image(drawn):
+def test_the_progress_line_names_each_step_and_counts_the_images(drawn):
     assert run([*PRODUCE, "--count", "5"]) == 0
     steps = dict.fromkeys(step.partition(",")[0] for step, _, _ in drawn.queue)
-    assert list(steps) == ["generate", "encode and store", "cluster", "write the records", "save to disk"]
-    assert [done for step, done, _ in drawn.queue if step == "encode and store"] == [0, 1, 2, 3, 4, 5]
+    steps.pop("cluster", None)  # it is shown only if it takes longer than the store
+    assert list(steps) == ["generate", "encode", "store", "write the records", "save to disk"]
+    assert {("encode", 5, 5), ("store", 5, 5)} <= set(drawn.queue)
 
 
 @pytest.mark.parametrize(
