@@ -237,6 +237,7 @@ def test_a_run_with_a_new_noise_key_removes_what_the_killed_attempt_wrote(start,
         "dataset.json",
         "training-images.bin",
         "training-data.json",
+        "real-faces.bin",
         "stage.json",
     }  # without noise
     assert (out / "samples" / "notes.txt").exists()
