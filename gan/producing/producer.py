@@ -27,6 +27,7 @@ from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.disclosure import Disclosure
 from facechain.media.errors import MarkError
 from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.privacy.rules import Finding
 
 from .data_set import check_publishable
 from .description import BatchDescription
@@ -185,12 +186,12 @@ def open_producer(
         raise ConfigError(
             "--engine ray requires a generator, so it cannot be used with --images", advice="omit --engine"
         )
-    source = _open_source(options, settings, begun_with or stopped_generator(out))
+    stopped = stopped_description(out)
+    is_new = stopped is None and not (out / BATCH_FILE).exists() and not is_damaged(out)
+    source = _open_source(options, settings, begun_with or stopped_generator(out), is_new=is_new)
     check_source(options, source)
     rename = settings.rename or _with_neutral_names
     source = replace(source, stages=rename(source.stages, is_model_chosen=source.model is not None))
-    stopped = stopped_description(out)
-    is_new = stopped is None and not (out / BATCH_FILE).exists() and not is_damaged(out)
     if is_new and options.reference is None and options.filter_kind != "none":
         check_default_data(options, source)
     reference = _reference(options, source)
@@ -210,7 +211,9 @@ def open_producer(
         yield replace(producer, mark=mark, classifier=_classifier(settings) if options.expression else None)
 
 
-def _open_source(options: BatchOptions, settings: ProducerSettings, begun_with: str | None) -> BatchSource:
+def _open_source(
+    options: BatchOptions, settings: ProducerSettings, begun_with: str | None, *, is_new: bool
+) -> BatchSource:
     messages = settings.messages
     if options.images is None:
         loaded, stages = open_chosen_generator(options, messages, begun_with)
@@ -226,6 +229,9 @@ def _open_source(options: BatchOptions, settings: ProducerSettings, begun_with: 
     folder = open_image_folder(
         options.images, folders_are_people=options.folders_are_people, index=settings.index
     )
+    if not is_new and options.reference is not None and Disclosure.CROPS not in options.disclose:
+        # The index has learned this run's reference since, whose copies the filter drops. `submit` refuses any others.
+        folder = replace(folder, found={**folder.found, Finding.REAL_FACES: ()})
     messages.census(options.images.name, replace(folder.statistics, pictures=len(folder.names)))
     return BatchSource.of_folder(folder, model=options.model, terms=options.terms)
 
