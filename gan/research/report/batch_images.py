@@ -38,6 +38,18 @@ class BatchImages:
 
     def read(self, place: int) -> Pixels | None:
         """Return the image (H, W, 3) of the record at `place`, or None if its file is missing or changed."""
+        if (data := self._content(place)) is None:
+            return None
+        with Image.open(io.BytesIO(data), formats=("PNG",)) as image:
+            return np.asarray(image.convert("RGB"))
+
+    def check_all(self) -> bool:
+        """Hash every file, and return whether all are intact."""
+        for place in range(len(self.records)):
+            self._content(place)
+        return not self._faults
+
+    def _content(self, place: int) -> bytes | None:
         record = self.records[place]
         name = f"{IMAGES}/{image_name(record.generator_index)}"
         try:
@@ -50,8 +62,7 @@ class BatchImages:
         if file_hash(data) != record.file_hash:
             self._faults[name] = "has changed since the batch was made"
             return None
-        with Image.open(io.BytesIO(data), formats=("PNG",)) as image:
-            return np.asarray(image.convert("RGB"))
+        return data
 
     def first(self, most: int) -> Iterator[Pixels]:
         """Yield the intact images among the first `most`."""

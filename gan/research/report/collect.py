@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from facechain.consensus.audit.privacy_claims import WITHHELD, public_data_name
-from facechain.consensus.base.steps import Step
+from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import ReportError
 from facechain.gan.base.json_files import PNG_BYTES_MAX, read_bounded, read_document
@@ -72,6 +72,12 @@ REAL_FACES = 64
 """Number of held-out faces that are shown next to the generated samples, in a grid of the same size."""
 REAL_COLUMNS = 8
 SAMPLES_CAPTION = "64 faces from the averaged generator, not hand-picked"
+_FACE_CHARTS = ("scatter", "medoids")
+_STALE_CHARTS = Step(
+    "the stored charts may show a face that was deleted or replaced. Restore the images, or make a batch of the "
+    "others with ",
+    Command("facechain select"),
+)
 _WHAT_TO_NAME = f"specify the --out folder of `facechain train` or `facechain produce`, or {CELEBA_32.name}"
 
 
@@ -371,8 +377,17 @@ def _with_images(data: ReportData, batch: Path) -> ReportData:
         ),
     }
     pictures = {name: _embedded(png, caption) for name, (png, caption) in drawn.items() if png}
-    missing = (*images.left_out(), *untimed, *data.missing)
-    return replace(data, clustered=clustered, pictures={**data.pictures, **pictures}, missing=missing)
+    # Nothing records which images a stored chart shows, so it may be any of them.
+    stale = [name for name in _FACE_CHARTS if name in data.pictures] if not images.check_all() else []
+    stored = {name: picture for name, picture in data.pictures.items() if name not in stale}
+    charts = [f"the charts of the clusters' faces: {_STALE_CHARTS}"] if stale else []
+    return replace(
+        data,
+        clustered=clustered,
+        pictures=stored | pictures,
+        missing=(*images.left_out(), *charts, *untimed, *data.missing),
+        how={**data.how, **dict.fromkeys(stale, _STALE_CHARTS)},
+    )
 
 
 def _check_folders(sources: Sources) -> None:

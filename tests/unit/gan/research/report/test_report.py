@@ -314,7 +314,7 @@ def test_changed_and_missing_images_are_named_and_never_shown(everything, tmp_pa
     second.unlink()
     found = gather(sources)
     changed = f"images/{first.name} has changed since the batch was made"
-    assert found.missing == (f"2 images of the batch: {changed}, images/{second.name} is missing",)
+    assert found.missing[0] == f"2 images of the batch: {changed}, images/{second.name} is missing"
     assert "28 of the batch's 30 images" in Page(render(found)).text
     for name in ("samples", "sheet"):
         shown = Image.open(io.BytesIO(base64.b64decode(found.pictures[name].data.partition(",")[2])))
@@ -322,6 +322,21 @@ def test_changed_and_missing_images_are_named_and_never_shown(everything, tmp_pa
     for file in others:
         file.unlink()
     assert "30 images of the batch" in render(gather(sources))
+
+
+@pytest.mark.parametrize("spoil", [Path.unlink, lambda file: file.write_bytes(b"another face")])
+def test_stored_charts_show_faces_only_while_every_image_is_intact(everything, tmp_path, monkeypatch, spoil):
+    batch = Path(shutil.copytree(everything["batch"], tmp_path / "batch"))
+    sources = Sources(run=everything["run"], batch=batch)
+    assert {"scatter", "medoids", "sizes"} <= gather(sources).pictures.keys()
+    monkeypatch.setattr(
+        "facechain.gan.research.report.clustering_time.IMAGES_MAX", 20
+    )  # so that nothing else reads the last image
+    spoil(last := max((batch / "images").iterdir()))
+    found = gather(sources)
+    assert {"scatter", "medoids", "sizes"} & found.pictures.keys() == {"sizes"}
+    assert last.name in found.missing[0]
+    assert "may show a face that was deleted or replaced" in Page(render(found)).text
 
 
 def test_report_replaces_only_a_page(everything, tmp_path: Path) -> None:
