@@ -235,8 +235,16 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
         join_earlier,
         read_earlier,
     )
-    from facechain.gan.models.generators.load_generator import open_any_generator, rules_of_generator
-    from facechain.gan.models.generators.measurements import open_measurement_folder, with_measurements
+    from facechain.gan.models.generators.load_generator import (
+        open_any_generator,
+        records_of,
+        rules_of_generator,
+    )
+    from facechain.gan.models.generators.measurements import (
+        check_not_replaced,
+        open_measurement_folder,
+        with_measurements,
+    )
     from facechain.gan.models.generators.training_framing import framed_as_in_training
     from facechain.gan.training.collapse import Distinctness
     from facechain.gan.training.run_verdict import FEW_FACES
@@ -259,12 +267,15 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
             on_progress=report,
             open_secret=_secret,
         )
-    written = open_measurement_folder(out, loaded) if out and is_registered_from(out, loaded) else out
+    written = out
     with nullcontext() if out is None else take_turn(out):  # other commands may have added results meanwhile
+        if out is not None and is_registered_from(out, loaded):
+            check_not_replaced(loaded)
+            written = open_measurement_folder(out, loaded)
         if request.beside is not None:
             result = join_earlier(result, read_earlier(request.beside), on_warning=say_warning)
         if written is not None:
-            stages = with_measurements(loaded, open_any_generator(source)[1])
+            stages = with_measurements(loaded, records_of(loaded))
             document = evaluation.write_evaluation(result, written)
             write_stages(written, extend(stages, evaluation.evaluation_record(result, document, stages)))
     request.show(result, f"the generator {source} (SHA-256 {loaded.digest.hex()[:12]})")

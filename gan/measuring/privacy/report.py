@@ -46,7 +46,11 @@ from facechain.gan.models.checkpoints import (
 from facechain.gan.models.config import Family
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator, run_folder
-from facechain.gan.models.generators.measurements import open_measurement_folder, with_measurements
+from facechain.gan.models.generators.measurements import (
+    check_not_replaced,
+    open_measurement_folder,
+    with_measurements,
+)
 from facechain.gan.models.networks import make_discriminator
 from facechain.gan.producing.duplicates import unique_images
 from facechain.gan.producing.filtering.release_filter import (
@@ -278,6 +282,7 @@ def report_on(
     framing_warning = _framing_warning(training, generated)
     record = _record(before, attacks, _published(measured, neighbours, framing_warning), guarantee)
     with take_turn(folder):  # an evaluation may have added its record meanwhile
+        check_not_replaced(loaded)
         kept = [stage for stage in _records_of(folder) if stage.label != LABEL]
         stage_file = write_stages(open_measurement_folder(folder, loaded), [*kept, record])
     return PrivacyReport(

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.base.errors import CheckpointError
 from facechain.gan.base.provenance_records import StageRecord, read_stages, training_record
 from facechain.gan.real_faces.data_record import OPERATOR_FOLDER
 from facechain.media.dataset.layout import STAGE_FILE
@@ -17,6 +18,7 @@ from facechain.system.files.synced import make_folders
 
 from .generation import AnyGenerator
 from .lineage import is_private
+from .load_generator import file_digest
 
 MEASUREMENTS: Final = frozenset({StageType.EVALUATION, StageType.PRIVACY})
 _IN_REPORTS: Final = frozenset(f"filter_{name}" for name in FILTER_MEASUREMENTS)
@@ -28,6 +30,15 @@ def open_measurement_folder(folder: Path, loaded: AnyGenerator) -> Path:
         return folder
     make_folders(folder / OPERATOR_FOLDER, mode=0o700)
     return folder / OPERATOR_FOLDER
+
+
+def check_not_replaced(loaded: AnyGenerator) -> None:
+    """Raise CheckpointError if further training has replaced a generator's file, whose records then describe another."""
+    if file_digest(loaded.path) != loaded.digest:
+        raise CheckpointError(
+            f"{loaded.path} was replaced while it was being measured, so the result was not saved",
+            advice="measure it again once the training has ended",
+        )
 
 
 def with_measurements(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tuple[StageRecord, ...]:

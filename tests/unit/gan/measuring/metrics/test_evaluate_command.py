@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -10,11 +11,12 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.provenance_records import make_record, write_stages
+from facechain.gan.base.provenance_records import make_record, read_stages, training_record, write_stages
 from facechain.gan.measuring.metrics import evaluate, extractors
 from facechain.gan.measuring.metrics import evaluate as evaluation
 from facechain.gan.measuring.metrics.extractors import Features
-from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.models.checkpoints import save_generator
+from facechain.gan.models.generators.load_generator import file_digest, open_any_generator
 from facechain.gan.real_faces.datasets import open_dataset, split_by_identity
 from facechain.gan.real_faces.identities import PeopleRule
 from support.cluster_charts import skip_charts
@@ -94,6 +96,26 @@ def test_evaluation_that_ends_meanwhile_is_kept(capsys, monkeypatch):
     merged = output(capsys, *command, "--beside", "run", "--no-distances")
     assert {item["name"] for item in merged["measures"]} == {item["name"] for item in other["measures"]}
     assert [stage.stage_type for stage in open_any_generator("run")[1]].count(StageType.EVALUATION) == 3
+
+
+@pytest.mark.parametrize("out", ["run", "elsewhere"])
+def test_generator_that_is_replaced_meanwhile_gets_no_record(capsys, monkeypatch, out):
+    (loaded, (dataset, trained)), evaluate = open_any_generator("run"), evaluation.evaluate
+
+    def evaluate_while_training_ends(*arguments, **options):
+        save_generator(loaded.path, loaded.module, loaded.config, images_seen=10**6)
+        write_stages(Path("run"), [dataset, replace(trained, artifact=file_digest(loaded.path))])
+        return evaluate(*arguments, **options)
+
+    monkeypatch.setattr(evaluation, "evaluate", evaluate_while_training_ends)
+    code = run([*EVALUATE, "--generator", "run", "--out", out, "--no-distances"])
+    assert StageType.EVALUATION not in [stage.stage_type for stage in open_any_generator("run")[1]]
+    if out == "run":
+        assert code != 0
+        assert "was replaced while it was being measured" in capsys.readouterr().err
+    else:
+        assert code == 0
+        assert training_record(read_stages(Path(out, "stage.json"))).artifact == loaded.digest
 
 
 def test_images_are_measured_without_a_record(capsys):

@@ -20,7 +20,7 @@ from facechain.cli.production.privacy_report import privacy_report
 from facechain.cli.production.train import train
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.device import Device
-from facechain.gan.base.errors import PrivacyError
+from facechain.gan.base.errors import CheckpointError, PrivacyError
 from facechain.gan.base.provenance_records import extend, make_record, read_stages, write_stages
 from facechain.gan.measuring.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.measuring.privacy.neighbours import INCONCLUSIVE, NEARER
@@ -163,6 +163,17 @@ def test_record_that_another_command_adds_meanwhile_is_kept(honest, faces, cpu, 
     options = replace(OPTIONS, generated=2)
     report_on(folder, faces, device=cpu, options=options, on_step=lambda _: write_stages(folder, both))
     assert read_stages(folder / "stage.json")[:-1] == both
+
+
+def test_generator_that_is_replaced_meanwhile_gets_no_record(honest, faces, cpu, tmp_path):
+    folder, other = copy_of(honest, tmp_path / "run"), make_generator(ROOMY.generator)
+
+    def train_further(_step):
+        replace_generator(folder, other, images_seen=2 * TINY.batch)
+
+    with pytest.raises(CheckpointError, match="was replaced while it was being measured"):
+        report_on(folder, faces, device=cpu, options=replace(OPTIONS, generated=2), on_step=train_further)
+    assert read_stages(folder / "stage.json")[-1].stage_type is StageType.TRAINING
 
 
 def test_the_record_is_appended_once_after_its_inputs(
