@@ -135,25 +135,14 @@ class BlockTree:
         """Return the facts needed to validate a child of ``parent``, such as its required height and difficulty."""
         return header_context(parent, self._params)
 
-    def add_header(self, sealed: SealedHeader) -> HeaderNode:
-        """Check a header against its ancestors and add it to the tree.
-
-        If the header is already known, its node is returned, even if it is marked ``invalid``. The caller
-        must first check the producer's signature, the timestamp against the clock, and the checkpoints.
-
-        Raises:
-            Temporary: missing-parent.
-            RuleViolation: bad-prevblk if the parent is invalid, or any rule of ``check_header``.
-        """
-        if self.get(sealed.hash) is None:
-            self.check_header(sealed)
-        return self.restore(sealed)
-
     def check_header(self, sealed: SealedHeader) -> None:
         """Check a new header against its ancestors without adding it.
 
+        The caller must also check the producer's signature, the timestamp against the clock, and the checkpoints.
+
         Raises:
-            Temporary, RuleViolation: as for :meth:`add_header`.
+            Temporary: missing-parent.
+            RuleViolation: bad-prevblk if the parent is invalid, or any rule of ``validation.check_header``.
         """
         parent = self.get(sealed.header.previous)
         if parent is None:
@@ -492,8 +481,3 @@ class BlockTree:
             if item.hash == stop:
                 break
         return tuple(blocks)
-
-    def chain_tips(self) -> tuple[HeaderNode, ...]:
-        """Return every header without children, most work first."""
-        leaves = (node for node in self.nodes.values() if node.newest_child is None)
-        return tuple(sorted(leaves, key=lambda node: (-node.chainwork, node.arrival)))

@@ -179,7 +179,6 @@ def warn_and_ask(
     yes: bool,
     must_ask: bool = False,
     folder: BatchFolder | None = None,
-    question: str = "Sign the batch as it is? This cannot be undone.",
 ) -> None:
     """Print a warning for each mistake and, where a question is due, list the batch `folder` and ask whether to sign.
 
@@ -197,6 +196,7 @@ def warn_and_ask(
     for mistake in mistakes:
         say_warning(f"{mistake.warning}")
     if is_due and not yes:
+        question = "Sign the batch as it is? This cannot be undone."
         require_yes(question, is_waived=False, undone="signed", safer=meant_command(mistakes, folder))
 
 

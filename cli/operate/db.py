@@ -632,11 +632,14 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
     The snapshot must end at the block whose hash you pass with --expect. Its proof of work, block signatures
     and state are checked. The command also writes genesis.json, unless the data directory already has one.
     """
+    from facechain.cli.common.hexadecimal import read_hash
     from facechain.node.maintenance.snapshot import import_into_node
 
     data_dir.create()
     with bars() as progress:
-        done, concern = import_into_node(data_dir, file, expected=_hash(expect), progress=progress)
+        done, concern = import_into_node(
+            data_dir, file, expected=read_hash("--expect", expect), progress=progress
+        )
     content = {
         "network": done.network.hex(),
         "height": done.height,
@@ -646,12 +649,3 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
     }
     emit(content, as_json=as_json, lines=_answer(f"IMPORTED: the chain up to height {done.height}", content))
     warn_of([concern] if concern else [])
-
-
-def _hash(text: str) -> bytes:
-    from facechain.client.base.hash_parsing import parse_hash
-
-    value = parse_hash(text)
-    if value is None:
-        raise UsageError(f"--expect must be a block hash of 64 hexadecimal digits, not {text[:80]!r}")
-    return value

@@ -147,22 +147,18 @@ def offline_line(as_of_ms: int) -> str:
     return f"The proof is as of {date_text(as_of_ms)}. It does not cover later withdrawals."
 
 
-def explain_other_network(
-    answer: Answer, networks: OtherNetwork | None, *, trust_option: str = "--trust-network"
-) -> Answer:
+def explain_other_network(answer: Answer, networks: OtherNetwork | None) -> Answer:
     """Add the cause and the advice to the answer about a proof that failed only for being from another network."""
     if networks is None:
         return answer
     note = f"The proof is not damaged. It {networks.text}."
-    return replace(answer, notes=[note, *answer.notes], step=confirm_network_step(trust_option))
+    return replace(answer, notes=[note, *answer.notes], step=confirm_network_step())
 
 
-def remedy(
-    reasons: Sequence[Reason], *, is_trusted: bool, trust_option: str = "--trust-network"
-) -> Step | None:
+def remedy(reasons: Sequence[Reason], *, is_trusted: bool) -> Step | None:
     """Return what to do about the most serious of `reasons` that has a remedy."""
     for reason in reasons:
         if reason.remedy:
             needs_option = reason.cause is Cause.UNVOUCHED and not is_trusted
-            return Step(reason.remedy, f", with {trust_option}" if needs_option else "")
+            return Step(reason.remedy, ", with --trust-network" if needs_option else "")
     return None

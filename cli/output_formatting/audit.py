@@ -122,17 +122,8 @@ def reproduction_note(found: Reproduction | None) -> str:
     return " (regenerated on this machine)" if found is not None and found.regenerated else ""
 
 
-def audit_answer(
-    audit: Audit,
-    *,
-    trust_option: str = "--trust-network",
-    is_offline: bool = False,
-    detect: Command = _DETECT,
-) -> Answer:
-    """Return the answer about one image.
-
-    `trust_option` is the command's option for naming the network to trust. `detect` looks for marks in the image's file.
-    """
+def audit_answer(audit: Audit, *, is_offline: bool = False, detect: Command = _DETECT) -> Answer:
+    """Return the answer about one image. `detect` looks for marks in the image's file."""
     claim, first = audit.primary, terminal_headline(audit)
     reasons = () if audit.judgement is None else audit.judgement.reasons
     provenance = None if claim is None else claim.provenance
@@ -143,7 +134,7 @@ def audit_answer(
         rows += _placement_rows(claim, provenance)
         rows += unconfirmed_network(tally, is_trusted=audit.network_trusted)
         detail_rows += [
-            *_provenance_rows(provenance, trust=_trust(trust_option, is_trusted=audit.network_trusted)),
+            *_provenance_rows(provenance, trust=_trust(is_trusted=audit.network_trusted)),
             *_file_row(audit, provenance),
             *_trust_anchor_row(claim.judged),
         ]
@@ -155,8 +146,7 @@ def audit_answer(
             *_notes(audit, is_offline=is_offline),
         ],
         rows=[*rows, *(("also by", _claim_text(item)) for item in audit.claims if item is not claim)],
-        step=remedy(reasons, is_trusted=audit.network_trusted, trust_option=trust_option)
-        or _usual_step(audit, detect),
+        step=remedy(reasons, is_trusted=audit.network_trusted) or _usual_step(audit, detect),
         detail_rows=detail_rows,
         details=[
             *_routine_lines(audit),
@@ -165,7 +155,7 @@ def audit_answer(
         ],
     )
     networks = None if claim is None or claim.judged is None else claim.judged.other_network
-    return explain_other_network(answer, networks, trust_option=trust_option)
+    return explain_other_network(answer, networks)
 
 
 def other_image_answer(verdict: Verdict, detect: Command, *, is_hash: bool) -> Answer | None:
@@ -367,15 +357,15 @@ def batch_rows(
     yield "batch id", batch.id.hex() + (f", in {len(provenances)} parts" if len(provenances) > 1 else "")
     yield from dict.fromkeys(map(_time_row, provenances))
     yield from models
-    trust = "from the link" if is_from_link else _trust("--trust-network", is_trusted=is_trusted)
+    trust = "from the link" if is_from_link else _trust(is_trusted=is_trusted)
     yield "network", f"{first.network_name} {first.network_id.hex()} ({trust})"
     yield from _trust_anchor_row(
         min((part.claim for part in batch.parts), key=lambda claim: (bool(claim.voucher), claim.as_of_ms))
     )
 
 
-def _trust(option: str, *, is_trusted: bool) -> str:
-    return "trusted" if is_trusted else f"not confirmed: specify the network you trust with {option}"
+def _trust(*, is_trusted: bool) -> str:
+    return "trusted" if is_trusted else "not confirmed: specify the network you trust with --trust-network"
 
 
 def _time_row(provenance: Provenance) -> Row:

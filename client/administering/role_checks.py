@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.errors import RefusedError
 from facechain.client.base.responses import Proposals
-from facechain.client.submitting.key_rotation_lookup import successors
+from facechain.client.submitting.key_rotation_lookup import roles_of, successors
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.enums_and_permissions import Role, RoleAction
@@ -26,7 +26,7 @@ from facechain.node.settings.quorum_advice import (
 
 from .administrator_replacement import RotationNames, replacement_advice
 from .proof_reach import LIMIT_ADVICE, limit_warning
-from .stolen_key import roles_of, roles_since
+from .stolen_key import roles_since
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 from facechain.client.base.errors import NotFoundError, UsageError
 from facechain.client.base.responses import Fields, RoleHolding
 from facechain.client.base.signed_statements import signed_pages
+from facechain.client.submitting.key_rotation_lookup import roles_of
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal
@@ -168,12 +169,6 @@ async def trace_theft(client: NodeApi, key: bytes, since: int) -> Theft:
         statements=tuple(statements),
         incoming=tuple(incoming),
     )
-
-
-async def roles_of(client: NodeApi, key: bytes) -> list[RoleHolding]:
-    """Return every role that a key has or once had."""
-    account = Fields.of("account", await client.get(f"/v1/accounts/{key.hex()}"))
-    return [RoleHolding.of(entry) for entry in account.objects("entries")]
 
 
 def roles_since(roles: list[RoleHolding], since: int) -> list[RoleHolding]:

@@ -65,7 +65,7 @@ async def advice_without_role(client: NodeApi, key: bytes, role: str = "submitte
 async def advice_for_kind(client: NodeApi, key: bytes, kind: Kind) -> str | None:
     """Return `advice_without_role`, or None if `key` may sign this kind of statement and was refused for its target."""
     allowed = {role.label for role in PERMISSIONS[kind]}
-    if any(entry.held and entry.role in allowed for entry in await _roles(client, key)):
+    if any(entry.held and entry.role in allowed for entry in await roles_of(client, key)):
         return None
     return await advice_without_role(client, key, "submitter" if "submitter" in allowed else "admin")
 
@@ -77,16 +77,17 @@ async def is_administrator(client: NodeApi, key: bytes) -> bool:
 
 async def stolen_since(client: NodeApi, key: bytes) -> int | None:
     """Return the block height from which a key's statements are disputed, or None if it was not revoked as stolen."""
-    heights = (role.suspect_since for role in await _roles(client, key))
+    heights = (role.suspect_since for role in await roles_of(client, key))
     return min((height for height in heights if height is not None), default=None)
 
 
 async def _role_intervals(client: NodeApi, key: bytes) -> list[tuple[int, int | None]]:
     """Return the ranges of heights in which a key has held any role. A range that has not ended ends with None."""
-    return [span for role in await _roles(client, key) for span in role.intervals]
+    return [span for role in await roles_of(client, key) for span in role.intervals]
 
 
-async def _roles(client: NodeApi, key: bytes) -> list[RoleHolding]:
+async def roles_of(client: NodeApi, key: bytes) -> list[RoleHolding]:
+    """Return every role that a key has or once had."""
     account = Fields.of("account", await client.get(f"/v1/accounts/{key.hex()}"))
     return [RoleHolding.of(entry) for entry in account.objects("entries")]
 

@@ -305,10 +305,6 @@ class SeenLink:
             raise MissingLinks(lacking.what, expected=lacking.expected, got=lacking.got)
         return newest
 
-    def age_ms(self, now_ms: int) -> int:
-        """Return the age of the checkpointed block, or 0 if its timestamp is in the future."""
-        return max(0, now_ms - self.time_ms)
-
     def encode(self) -> bytes:
         """Encode this checkpoint for the auditor to save in a file: magic bytes, version and canonical MessagePack."""
         values = [self.network_id, self.height, self.block_hash, self.time_ms, self.board.encode()]

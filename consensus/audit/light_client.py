@@ -33,8 +33,6 @@ from .saved_headers import SavedHeaders
 from .state_proof import (
     ROLES_ROOT,
     EntryProof,
-    HeaderProof,
-    RoleProof,
     check_ancestor,
     check_role_entry,
     check_sub_roots,
@@ -386,8 +384,6 @@ class LightClient:
             if is_final:
                 self.obey_checkpoint(node.height, node.hash)
 
-    # Checking proofs against the best chain.
-
     def check_on_chain(self, header: Header) -> int:
         """Return the number of blocks from `header` to the tip, counting both.
 
@@ -403,20 +399,3 @@ class LightClient:
                 got=header.hash.hex(),
             )
         return self.tip.height - node.height + 1
-
-    def check_role(self, proof: RoleProof) -> RoleEntry:
-        """Verify a proof of a key's role, and return the block heights at which the key had that role.
-
-        The proof must refer to a block on this client's best chain. Raises ProofError or DecodeError
-        otherwise.
-        """
-        self.check_on_chain(proof.anchor.header)
-        return proof.check()
-
-    def check_ancestor(self, proof: HeaderProof) -> None:
-        """Raise ProofError unless `proof` shows that an old header is on the best chain.
-
-        That header may be older than the block at which this light client started.
-        """
-        self.check_on_chain(proof.anchor.header)
-        proof.check()

@@ -69,10 +69,6 @@ class LabelHashes:
             names.pop()
         return {DIGEST_DETAIL: sha256(self.encode()).hex(), COLUMNS_DETAIL: listed}
 
-    def matches(self, row: Mapping[str, object]) -> bool:
-        """Return whether a row of a folder's table has the labels of the image that it names."""
-        return self.has_values(image_stem(row), [row.get(name) for name in self.columns])
-
     def has_values(self, stem: str, values: Sequence[object]) -> bool:
         """Return whether `values`, one for each of the `columns`, are the labels of the image with this name."""
         return self.rows.get(stem) == _row_hash(stem, values, self.salt)

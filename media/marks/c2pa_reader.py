@@ -7,7 +7,6 @@ import io
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.exit_codes import GOT_CHARACTERS_MAX
@@ -92,25 +91,21 @@ class C2paStore:
         )
 
 
-def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> Any:
+def open_context(*, roots: bytes = b"") -> Any:
     """Return the settings object with which the C2PA library reads and signs manifests.
 
     The library trusts the certificate authorities in `roots` (PEM), and accepts every extended key usage that
-    C2PA allows a signer. It may contact the host of `time_stamp_url`, and no other. It does not verify what it
-    signs, because facechain has it sign only drafts.
+    C2PA allows a signer. It may contact no host. It does not verify what it signs, because facechain has it sign
+    only drafts.
     """
     import c2pa
 
     from .certificates import PURPOSES
 
-    host = UNRESOLVABLE_HOST
-    if time_stamp_url is not None:
-        parts = urlsplit(time_stamp_url)
-        host = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
     settings: dict[str, Any] = {
         "verify": {"remote_manifest_fetch": False, "ocsp_fetch": False, "verify_after_sign": False},
         "trust": {"trust_config": "\n".join(sorted(purpose.dotted_string for purpose in PURPOSES))},
-        "core": {"allowed_network_hosts": [host], "decode_identity_assertions": False},
+        "core": {"allowed_network_hosts": [UNRESOLVABLE_HOST], "decode_identity_assertions": False},
         "builder": {"thumbnail": {"enabled": False}},
     }
     if roots:

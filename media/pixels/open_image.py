@@ -146,9 +146,9 @@ def exif_orientation(exif: bytes) -> Transpose | None:
     return find_orientation(holder)
 
 
-def turn_upright(picture: Image, *, as_in: Image | None = None) -> Image:
-    """Rotate or flip an image upright according to its own EXIF, or to the EXIF of `as_in`."""
-    turn = find_orientation(picture if as_in is None else as_in)
+def turn_upright(picture: Image) -> Image:
+    """Rotate or flip an image upright according to its EXIF."""
+    turn = find_orientation(picture)
     return picture if turn is None else picture.transpose(turn)
 
 

@@ -336,21 +336,6 @@ class ActiveChain(ChainReading):
             self.tree.mark_body(node)
         return node
 
-    def accept_block(
-        self, block: Block, *, now_ms: int, verified: VerifiedCache = NOTHING_VERIFIED
-    ) -> ChainUpdate:
-        """Check and add a whole block, and move to the best tip.
-
-        Raises:
-            Temporary, RuleViolation: as :meth:`accept_header` and :meth:`check_new_body`. A block that
-                breaks a rule only when it is connected is reported in :attr:`ChainUpdate.refused`.
-        """
-        node = self.accept_header(block.sealed, now_ms=now_ms)
-        if not node.has_body:
-            self.check_new_body(block)
-            self.accept_body(block)
-        return self.advance(verified=verified)
-
     # Changing the tip.
 
     def advance(self, *, verified: VerifiedCache = NOTHING_VERIFIED) -> ChainUpdate:
@@ -479,10 +464,6 @@ class ActiveChain(ChainReading):
     def _refuse_unauthorized(self, connected: Sequence[HeaderNode]) -> None:
         for node, error in find_unauthorized_headers(self.tree, self.store, connected):
             self.mark_refused(InvalidBlock(node, error))
-
-    def refuse(self, found: InvalidBlock) -> None:
-        """Permanently mark a block and its descendants as invalid, in memory and in the store."""
-        self.keep_refusal(found.node.hash, self.mark_refused(found))
 
     def mark_refused(self, found: InvalidBlock) -> SealedHeader | None:
         """Mark a block and its descendants as invalid in memory.

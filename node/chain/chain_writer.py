@@ -149,10 +149,6 @@ class ChainWriter:
             await asyncio.wait(tuple(self._changes))
         await asyncio.to_thread(self._executor.shutdown)
 
-    def subscribe(self, listener: OnUpdate) -> None:
-        """Call `listener` on the event loop after each change of the chain's tip."""
-        self.moved.subscribe(listener)
-
     # Running changes.
 
     @_to_completion

@@ -53,25 +53,20 @@ def find_near(
     wanted: Sequence[HashQuery],
     *,
     limit: int,
-    scanned_max: int | None = None,
     oldest: bool = False,
-) -> tuple[list[HashMatch], int, bool]:
+) -> tuple[list[HashMatch], int]:
     """Scan batches' perceptual hashes for the `limit` images nearest to `wanted` by Hamming distance.
 
-    `columns` has one pair for each batch: its position on the chain, and its images' concatenated hashes. The
-    scan stops after about `scanned_max` hashes. Returns the matches, the number of hashes compared, and
-    whether all batches were scanned. With `oldest`, the earliest registered matches are returned instead of
-    the nearest.
+    `columns` has one pair for each batch: its position on the chain, and its images' concatenated hashes.
+    Returns the matches and the number of hashes compared. With `oldest`, the earliest registered matches are
+    returned instead of the nearest.
     """
     order = match_order(oldest=oldest)
     best: list[HashMatch] = []
-    scanned, is_complete = 0, True
+    scanned = 0
     batches: list[tuple[Place, bytes]] = []
     waiting = 0
     for place, column in columns:
-        if scanned_max is not None and scanned + waiting >= scanned_max:
-            is_complete = False
-            break
         batches.append((place, column))
         waiting += len(column) // HASH_BYTES
         if waiting >= HASHES_AT_ONCE:
@@ -83,7 +78,7 @@ def find_near(
         best = heapq.nsmallest(
             limit, [*best, *_best_matches(batches, wanted, limit, oldest=oldest)], key=order
         )
-    return best, scanned + waiting, is_complete
+    return best, scanned + waiting
 
 
 def scan(

@@ -65,9 +65,7 @@ class HashIndex:
             finally:
                 self._updating.release()
         segments = self._segments_on(chain)
-        found, scanned, _ = find_near(
-            chain.phashes(_next_height(segments)), wanted, limit=limit, oldest=oldest
-        )
+        found, scanned = find_near(chain.phashes(_next_height(segments)), wanted, limit=limit, oldest=oldest)
         found += (near for segment in segments for near in segment.nearest(wanted, limit, oldest=oldest))
         nearest: dict[RecordPlace, HashMatch] = {}
         for near in sorted(found, key=match_order(oldest=oldest)):

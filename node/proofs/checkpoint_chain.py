@@ -33,14 +33,13 @@ from facechain.consensus.state import (
     sub_roots,
 )
 from facechain.consensus.statement import Statement
-from facechain.node.index.chain_index import ChainReader, RecordPlace
+from facechain.node.index.chain_index import ChainReader
 from facechain.node.index.checkpoint_votes import Endorsed, votes_above
 from facechain.node.store.meta_keys import GENESIS_KEY
 from facechain.node.store.schema import Table
 
 from .checkpoint_proof_file_cache import LinkCache, read_links, write_links
 from .errors import EvidenceUnavailable
-from .evidence_collector import collect_evidence, collect_linked_evidence
 from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, SavedPastState
 from .vote_history import Terms, VoteHistory
 
@@ -88,7 +87,6 @@ class PlannedLink:
     height: int
     block_hash: bytes
     known: AdministratorSet
-    quorum: int
     skipped: frozenset[AdministratorSet] = frozenset()
     """The sets of administrators in office at checkpoints that the proof leaves out just before this one.
 
@@ -161,7 +159,6 @@ def plan_links(
                 height=height,
                 block_hash=block_hash,
                 known=known,
-                quorum=known.needed(genesis),
                 skipped=skipped,
             )
             for known, skipped in sorted(counting, key=lambda item: len(ways[item]))
@@ -233,20 +230,6 @@ class LinkProver:
 
         It is paired with the header of the block that was the chain's tip when the copy was made.
         """
-
-    def prove(self, chain: ChainReader, place: RecordPlace) -> bytes:
-        """Return the proof file for the image registered at `place`.
-
-        It proves the registration as of the newest checkpoint. If the image is newer than that, it uses the
-        tip instead.
-
-        Raises:
-            EvidenceUnavailable: no record is there, or its block's body was pruned.
-        """
-        found, _ = self.newest(chain, place.height)
-        if found is None:
-            return collect_evidence(chain, place).encode()
-        return collect_linked_evidence(chain, place, *found).encode()
 
     def newest(self, chain: ChainReader, height: int = 0) -> tuple[Linked | None, bool]:
         """Return what a proof needs about the newest checkpoint, and whether that answer may be cached.

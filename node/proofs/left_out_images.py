@@ -50,7 +50,8 @@ class LeftOut(StrEnum):
 class _Status:
     """The revocation status of a part, and whether it is published or hidden.
 
-    In `withdrawn` and `erased`, the position None stands for all images.
+    In `withdrawn` and `erased`, the position None stands for all images. Some fields are only compared, to find
+    out whether a cached result is still right.
     """
 
     result: Result

@@ -26,18 +26,13 @@ def judge_places(
     places: Iterable[RecordPlace],
     subject: Subject,
     *,
-    distance: int | None = None,
-    change: str = "",
     search: Search | None = None,
 ) -> tuple[Judgement, tuple[RecordPlace, ...]]:
     """Audit an image against this node's chain. Return the result and the registrations that were evaluated.
 
     `places` are the positions of the image's registrations, oldest first. The oldest decides the result, so
     if this node has pruned it, none is evaluated. Any later one that was pruned is just skipped.
-
-    If the registrations are those of a similar image, `distance` is the number of bits by which the
-    perceptual hashes differ, and `change` names the transformation, such as `mirrored`. `search` says how up
-    to date this node is.
+    `search` says how up to date this node is.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):
@@ -47,5 +42,5 @@ def judge_places(
             if not found:
                 break
     own = TrustAnchors(block=chain.tip_hash())
-    judgement = judge(tuple(found.values()), subject, own, distance=distance, change=change, search=search)
+    judgement = judge(tuple(found.values()), subject, own, search=search)
     return judgement, tuple(found)

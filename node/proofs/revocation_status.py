@@ -129,17 +129,15 @@ class RevocationReader:
         reinstated = self._state.reinstated_height(batch.id, place.record)
         return reasons_of(replace(batch.facts, record_retractions=mine, record_reinstated_height=reinstated))
 
-    def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
+    def of_statement(self, statement: bytes) -> tuple[Reason, ...]:
         """Return the reasons why a batch or a production step (such as training) is revoked.
 
-        Other kinds of statement have none. `statement` is the id. If the caller has already read the
-        statement, passing it as `at_hand` saves a read. For a batch, `at_hand` may lack the payload, because
-        only its header is used.
+        Other kinds of statement have none. `statement` is the id.
         """
         entry = self._state.stage(statement)
         if entry is None:
             return ()
-        found = at_hand or self._statement(statement)
+        found = self._statement(statement)
         stages: tuple[StageFact, ...] = ()
         stage_type = None
         if entry.kind is Kind.STAGE:

@@ -20,7 +20,7 @@ queue. A peer that times out several times in a row is disconnected without a pe
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -215,13 +215,6 @@ class Relay:
             self._note_known(state, item.leaf)
         self.counts.statements_sent += len(answer.statements)
         return [Send(peer, answer)]
-
-    def on_statements(
-        self, peer: PeerId, encoded: Sequence[bytes], now: float
-    ) -> tuple[list[Action], list[Statement]]:
-        """Decode and handle a peer's statements. Return what the node must do next, and the decoded statements."""
-        read = read_statements(encoded)
-        return self.on_read(peer, read, now), read.statements
 
     def on_read(self, peer: PeerId, read: ReadStatements, now: float) -> list[Action]:
         """Handle decoded statements from a peer, and request again any that its reply left out."""

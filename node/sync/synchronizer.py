@@ -172,10 +172,6 @@ class Synchronizer:
                     return node
         return None
 
-    def best_known_height(self) -> int:
-        """Return the height of the best downloadable chain, judged by received headers rather than peers' claims."""
-        return self.behind().height
-
     def announces_with_leaves(self, peer: PeerId) -> bool:
         """Return whether this node has asked a peer to include the statements' hashes in its block announcements."""
         return peer in self._announcers
@@ -268,19 +264,6 @@ class Synchronizer:
             if tip is not None:
                 state.note_best(tip, self._limits.announce_known, vouched=True)
         return [*self._bodies.schedule(now), *actions]
-
-    def on_headers(
-        self,
-        peer: PeerId,
-        headers: Sequence[SealedHeader],
-        *,
-        now: float,
-        now_ms: int,
-        seals_checked: bool = False,
-    ) -> list[Action]:
-        """Handle a `Headers` message by calling :meth:`sift_headers` and :meth:`store_headers`."""
-        sifted = self.sift_headers(peer, headers, now=now, now_ms=now_ms)
-        return self.store_headers(peer, sifted, now=now, now_ms=now_ms, seals_checked=seals_checked)
 
     def on_announce_block(
         self, peer: PeerId, message: AnnounceBlock, *, now: float, now_ms: int

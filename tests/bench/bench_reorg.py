@@ -20,6 +20,7 @@ from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import PRODUCER, ChainBuilder, make_genesis, pack_batch, seed, solve
 from support.memory import resident_kib, sampled
+from support.whole_steps import accept_block
 
 SAMPLE_SECONDS = 0.02
 
@@ -53,15 +54,15 @@ def measure(place: Path, depth: int, per_block: int) -> dict[str, float]:
         chain, other = Chain(ours, per_block, 1), Chain(theirs, per_block, 2)
         for number in range(depth):
             block = chain.next_block(number)
-            chain.chain.accept_block(block, now_ms=block.header.time_ms)
+            accept_block(chain.chain, block, now_ms=block.header.time_ms)
         for number in range(depth):
             block = other.next_block(number)
             for state in (other.chain, chain.chain):
-                state.accept_block(block, now_ms=block.header.time_ms)
+                accept_block(state, block, now_ms=block.header.time_ms)
         block = other.next_block(depth)
         before, started = resident_kib()["RssAnon"], time.perf_counter()
         with sampled(lambda: samples_kib.append(resident_kib()["RssAnon"]), seconds=SAMPLE_SECONDS):
-            update = chain.chain.accept_block(block, now_ms=block.header.time_ms)
+            update = accept_block(chain.chain, block, now_ms=block.header.time_ms)
         seconds = time.perf_counter() - started
     if len(update.disconnected) != depth:
         raise ValueError(f"expected {depth} blocks that go, got {len(update.disconnected)}")

@@ -1,6 +1,6 @@
 """Catch-up of a new node from one peer over TLS; prints a JSON line, with medians of five rounds.
 
-The floor is plain `ActiveChain.accept_block` for the same blocks; `ratio_to_floor` is the lower one of empty blocks and
+The floor is plain `accept_block` for the same blocks; `ratio_to_floor` is the lower one of empty blocks and
 of blocks with statements. `ratio_to_peer` compares the empty blocks a second with those of a `litecoind` on regtest
 that catches up from another, null where that is not installed (Debian: apt-get install litecoind).
 
@@ -28,6 +28,7 @@ from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, solve
 from support.litecoin import INSTALLED, STEP_SECONDS_MAX, TRUSTING, daemon
 from support.live import live_node
 from support.trial import synced_write_ms
+from support.whole_steps import accept_block
 
 ROUNDS = 5
 SECONDS_MAX = 300.0
@@ -44,7 +45,7 @@ def build(genesis: Genesis, empty: int, busy: int, statements: int) -> tuple[lis
         now_ms = genesis.time_ms + (number + 1) * genesis.params.spacing_ms
         template = chain.make_template(offered, producer=PRODUCER.public, now_ms=now_ms)
         block = Block(seal_header(PRODUCER, genesis.network_id, solve(template.header)), template.body)
-        if not chain.accept_block(block, now_ms=clock_ms()).connected:
+        if not accept_block(chain, block, now_ms=clock_ms()).connected:
             raise ValueError(f"block {number}: expected it to be connected")
         return block
 
@@ -63,7 +64,7 @@ def accept(chain: ActiveChain, blocks: list[Block]) -> float:
     """Return the seconds that accepting blocks one by one takes."""
     started = time.perf_counter()
     for block in blocks:
-        chain.accept_block(block, now_ms=clock_ms())
+        accept_block(chain, block, now_ms=clock_ms())
     return time.perf_counter() - started
 
 

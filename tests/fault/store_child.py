@@ -24,6 +24,7 @@ from facechain.node.store.interface import Reader
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table
 from fault.chain_script import PRUNE_KEEP, Script, Step
+from support.whole_steps import accept_block
 
 MAP_BYTES = 1 << 20
 REFUSED = 3
@@ -54,7 +55,7 @@ def run_step(chain: ActiveChain, pool: DurableMempool, step: Step) -> bool:
         if answer.queued and not answer.known:
             say("ack", answer.statement.encode().hex())
     block = step.decoded()
-    update = chain.accept_block(block, now_ms=block.header.time_ms)
+    update = accept_block(chain, block, now_ms=block.header.time_ms)
     if update.refused:
         raise AssertionError(f"a valid block was refused: {update.refused[0][1]}")
     for drop in pool.on_update(connected=update.connected, disconnected=update.disconnected):

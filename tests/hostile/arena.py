@@ -51,6 +51,7 @@ from support.chain import (
 from support.node_processes import NodeProcess, WarmNodeProcess
 from support.ports import free_ports
 from support.statements import revoke
+from support.whole_steps import accept_block, add_header
 
 INSIDER, INSIDE_AUTHOR, REVOKED, TWO_FACED = keys(4, start=50)
 """The attacker's: a producer, a submitter, a submitter whose role is taken away before the first attack, and a producer
@@ -119,7 +120,7 @@ class Mirror:
 
     def take(self, block: Block) -> None:
         """Follow one block."""
-        self.chain.accept_block(block, now_ms=2 * clock_ms())
+        accept_block(self.chain, block, now_ms=2 * clock_ms())
 
     def blocks(self) -> list[Block]:
         """Return the active chain from block 1 on."""
@@ -133,7 +134,7 @@ class Mirror:
         for node in self.chain.tree.active[1 : None if height is None else height + 1]:
             sealed = self.chain.sealed_header(node.hash)
             if sealed is not None:
-                parent = tree.add_header(sealed)
+                parent = add_header(tree, sealed)
         return tree, parent
 
     def below(self, height: int) -> Mirror:

@@ -11,6 +11,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -58,7 +59,7 @@ def test_the_tip_is_the_most_work_of_what_is_valid_in_any_order(
         later = []
         for block in waiting:
             try:
-                update = chain.accept_block(block, now_ms=NOW_MS)
+                update = accept_block(chain, block, now_ms=NOW_MS)
             except Temporary:
                 later.append(block)
                 continue
@@ -78,6 +79,6 @@ def test_the_tip_is_the_most_work_of_what_is_valid_in_any_order(
     line = [item.hash for item in chain.tree.active]
     by_hash = {block.hash: block for block in blocks}
     for block_hash in line[1:]:
-        clean.accept_block(by_hash[block_hash], now_ms=NOW_MS)
+        accept_block(clean, by_hash[block_hash], now_ms=NOW_MS)
     with clean.view() as wanted, chain.view() as got:
         assert wanted.next_sequence(SUBMITTER.public) == got.next_sequence(SUBMITTER.public)

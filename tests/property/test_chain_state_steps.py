@@ -17,6 +17,7 @@ from facechain.consensus.validation import check_statement
 from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis
+from support.whole_steps import accept_block, add_header
 
 NOW_MS = 2 * make_genesis().time_ms
 PLAIN, BAD, VOUCHING = "plain", "bad", "vouching"
@@ -73,7 +74,7 @@ def plant(builder: ChainBuilder, parent: Block, block: Block) -> None:
         transition.add(check_statement(statement, builder.params, builder.network_id))
     state = builder.state(parent).copy()
     state.apply(transition.finish()[0])
-    builder.tree.add_header(block.sealed)
+    add_header(builder.tree, block.sealed)
     builder.blocks[block.hash], builder.states[block.hash] = block, state
 
 
@@ -180,13 +181,13 @@ def give(chain: ActiveChain, model: Model, number: int) -> bool:
     block, parent = model.made[number].block, model.made[number].parent
     if parent not in model.headers:
         with pytest.raises(Temporary, match="missing-parent"):
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
         return False
     if model.is_refused(number):
         with pytest.raises(RuleViolation, match="bad-prevblk"):
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
         return True
-    update = chain.accept_block(block, now_ms=NOW_MS)
+    update = accept_block(chain, block, now_ms=NOW_MS)
     model.add(number)
     wrong = {model.made[item].block.hash for item in model.move()}
     assert {block_hash for block_hash, _ in update.refused} == wrong

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.proof_of_work import block_work
 from support.trees import TreeBuilder
+from support.whole_steps import chain_tips
 
 
 @dataclass
@@ -196,7 +197,7 @@ class Pair:
         for number in known:
             below = [n for n in known if self.model.blocks[n].parent == number]
             assert children[number] == sorted(below, key=lambda n: self.model.blocks[n].header_at)
-        assert {self.number(node) for node in tree.chain_tips()} == {n for n in known if not children[n]}
+        assert {self.number(node) for node in chain_tips(tree)} == {n for n in known if not children[n]}
         assert set(tree.nodes) == {self.build.made[n].hash for n in known}
         located = tree.locate(tree.locator(tree.best_header))
         assert tree.is_active(located)

@@ -22,6 +22,7 @@ from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.errors import PeerFault
 from support.chain import make_batch, solve
+from support.whole_steps import accept_block
 
 from .ambient import START_MS
 from .events import Violation
@@ -152,7 +153,7 @@ class Hostile(Host):
         for block_hash in reversed(new):
             block = node.chain.block(block_hash)
             if block is not None:
-                self.chain.accept_block(block, now_ms=2 * self.now_ms)
+                accept_block(self.chain, block, now_ms=2 * self.now_ms)
 
     def statement(self, *, ahead: int = 0, note: str = "", sequence: int | None = None) -> Statement:
         """Sign a statement with the next sequence of its chain, one that is ahead of it, or a certain one."""
@@ -194,7 +195,7 @@ class Hostile(Host):
     def keep(self, block: Block) -> None:
         """Take a block into its own chain."""
         with suppress(RuleViolation):
-            self.chain.accept_block(block, now_ms=2 * self.now_ms)
+            accept_block(self.chain, block, now_ms=2 * self.now_ms)
 
 
 def _identity(number: int, name: int) -> bytes:

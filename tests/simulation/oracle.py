@@ -17,6 +17,7 @@ from facechain.node.store.interface import Store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS, Table
 from support.reference import Reference, Rejected
+from support.whole_steps import accept_block
 
 from .events import Violation
 from .nodes import SimNode
@@ -152,7 +153,7 @@ class Oracle:
             fresh = ActiveChain.open(store, self._genesis, versions=KNOWN)
             for item in node.chain.tree.active[1:]:
                 block = node.chain.block(item.hash)
-                if block is None or fresh.accept_block(block, now_ms=2 * item.time_ms).refused:
+                if block is None or accept_block(fresh, block, now_ms=2 * item.time_ms).refused:
                     raise Violation(f"block {item.height} of {node.name} does not connect in a new node")
             if fresh.tree.tip.hash != node.tip:
                 raise Violation(

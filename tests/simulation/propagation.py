@@ -39,6 +39,7 @@ from facechain.node.wire.codec import encode
 from facechain.node.wire.limits import MAX_ANNOUNCERS
 from facechain.node.wire.reply_packing import cut_statements
 from support.chain import PRODUCER, SUBMITTER, make_genesis, seed
+from support.whole_steps import take_headers
 
 OUTBOUND: Final = 8
 ROUND_TRIP_MEDIAN_SECONDS: Final = 0.140
@@ -186,7 +187,7 @@ class Study:
                 self.nodes[action.peer].sync.on_send_announcements(node.number, action.message)
         for node in self.nodes:
             for peer in node.latency:
-                node.sync.on_headers(peer, [], now=0.0, now_ms=0)
+                take_headers(node.sync, peer, [], now=0.0, now_ms=0)
 
     def pass_block(self) -> Passage:
         """Let a random node find the next block, and wait until nothing moves any more."""

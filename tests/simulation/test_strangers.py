@@ -70,7 +70,7 @@ class Scene:
         node = self.victim
         assert node.tip == self.honest[-1].hash
         assert not node.sync.is_behind()
-        assert node.sync.best_known_height() == HEIGHT
+        assert node.sync.behind().height == HEIGHT
         self.net.connect(VICTIM, BEHIND)
         self.net.run()
         following = self.builder.mine()

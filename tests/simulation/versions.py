@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.upgrade import FIRST_VERSION, UpgradeNeeded
+from support.whole_steps import chain_tips
 
 from .events import Violation
 
@@ -86,7 +87,7 @@ class VersionCheck:
         """Check a running node: it has no header of an unknown version, and ends in time when it has to."""
         tree = node.chain.tree
         with node.aside():
-            for item in tree.chain_tips():
+            for item in chain_tips(tree):
                 sealed = node.chain.sealed_header(item.hash)
                 if sealed is not None and sealed.header.version not in node.versions:
                     raise Violation(f"{node.name} holds a header of version {sealed.header.version}")

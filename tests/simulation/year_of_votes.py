@@ -21,6 +21,7 @@ from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import keys, make_genesis
 from support.long_chain import LongChain
+from support.whole_steps import accept_block
 
 ADMINISTRATORS = keys(3, start=190)
 GENESIS = make_genesis(administrators=ADMINISTRATORS, quorum=2)
@@ -53,7 +54,7 @@ def measure(folder, checkpoints, *, has_votes):
             block = line.mine(
                 votes_for_tip(line) if has_votes and height % LOADED_BLOCKS_BETWEEN == 0 else ()
             )
-            chain.accept_block(block, now_ms=block.header.time_ms)
+            accept_block(chain, block, now_ms=block.header.time_ms)
             sent += len(block.body.encode())
         start = least_seconds(lambda: ActiveChain.open(store, GENESIS))
         with chain.snapshot() as reader:

@@ -33,6 +33,7 @@ from support.chain import (
 )
 from support.reference import Reference, Rejected
 from support.statements import grant, revoke, rotation
+from support.whole_steps import add_header
 
 A0, A1, A2, P0, P1, S0, S1, STRANGER, VIEWER = keys(9, start=300)
 FRESH: Final = keys(12, start=320)
@@ -61,7 +62,7 @@ def own_verdict(chain: ChainBuilder, sealed: bytes, body: bytes, now: int | None
     """Return the rule that the project's code finds broken, checked in the page's order."""
     try:
         read = SealedHeader.decode(sealed)
-        chain.tree.add_header(read)
+        add_header(chain.tree, read)
         if now is not None:
             validation.check_time(read.header, chain.params, now_ms=now)
         validation.check_seal(read, chain.network_id)

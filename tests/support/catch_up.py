@@ -18,6 +18,7 @@ from facechain.node.sync.statement_relay import DEFAULT_LIMITS as DEFAULT_RELAY_
 from facechain.node.sync.statement_relay import Relay, RelayLimits
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
+from support.whole_steps import accept_block
 
 from .dispatch import hand_to_machines
 from .gossip import FAR_FUTURE_MS, chain_with
@@ -125,7 +126,7 @@ class CatchUp:
                     if action.peer in self.peers:
                         self.peers[action.peer].questions.append(action.message)
                 case BlockReady():
-                    self.chain.accept_block(action.block, now_ms=FAR_FUTURE_MS)
+                    accept_block(self.chain, action.block, now_ms=FAR_FUTURE_MS)
                     self.take(self.sync.on_tip_changed(self.now))
                 case Punish() | DropPeer():
                     if self.peers.pop(action.peer, None) is not None:

@@ -31,6 +31,7 @@ from facechain.consensus.statement import (
     sign_statement,
 )
 from facechain.consensus.upgrade import FIRST_VERSION, SUPPORTED_VERSIONS
+from support.whole_steps import add_header
 
 EASY_BITS: Final = 0x207FFFFF
 """Every second hash is good enough."""
@@ -356,7 +357,7 @@ class ChainBuilder:
 
     def check(self, block: Block) -> Delta:
         """Put a block whose parent is known through every rule but the clock; return what it changes."""
-        self.tree.add_header(block.sealed)
+        add_header(self.tree, block.sealed)
         validation.check_seal(block.sealed, self.network_id)
         parent_block = self.blocks[block.header.previous]
         validation.check_body(

@@ -2,9 +2,16 @@
 
 from facechain.consensus.block import SealedHeader
 from facechain.node.sync.actions import Action, PeerId
-from facechain.node.sync.statement_relay import Relay
+from facechain.node.sync.statement_relay import Relay, read_statements
 from facechain.node.sync.synchronizer import Synchronizer
 from facechain.node.wire import messages as wire
+from support.whole_steps import take_headers
+
+
+def take_statements(relay, peer, encoded, now):
+    """Decode a peer's statements and hand them to a relay. Return its actions, and the statements."""
+    read = read_statements(encoded)
+    return relay.on_read(peer, read, now), read.statements
 
 
 def hand_to_machines(  # noqa: C901, PLR0911 - one case per message type
@@ -20,7 +27,7 @@ def hand_to_machines(  # noqa: C901, PLR0911 - one case per message type
             return sync.on_get_headers(peer, message)
         case wire.Headers():
             headers = [SealedHeader.decode(item) for item in message.sealed_headers]
-            return sync.on_headers(peer, headers, now=now, now_ms=now_ms)
+            return take_headers(sync, peer, headers, now=now, now_ms=now_ms)
         case wire.GetBody():
             return sync.on_get_body(peer, message)
         case wire.GetLeaves():
@@ -36,7 +43,7 @@ def hand_to_machines(  # noqa: C901, PLR0911 - one case per message type
         case wire.GetStatements():
             return relay.on_get_statements(peer, message)
         case wire.Statements():
-            actions, statements = relay.on_statements(peer, message.statements, now)
+            actions, statements = take_statements(relay, peer, message.statements, now)
             return actions + sync.on_statements(peer, statements, now)
         case wire.NotFound():
             actions = sync.on_not_found(peer, message, now)

@@ -27,6 +27,7 @@ from facechain.node.sync.statement_relay import Relay
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
+from support.whole_steps import accept_block
 
 from .chain import GENESIS_TIME_MS
 from .chain import seed as seed_of
@@ -45,7 +46,7 @@ def _store_with(genesis: Genesis, blocks: tuple[Block, ...]) -> MemoryStore:
     store = MemoryStore.open()
     chain = ActiveChain.open(store, genesis)
     for block in blocks:
-        chain.accept_block(block, now_ms=FAR_FUTURE_MS)
+        accept_block(chain, block, now_ms=FAR_FUTURE_MS)
     return store
 
 
@@ -200,7 +201,7 @@ class Gossip:
     def _connect(self, node: SimulatedNode, ready: BlockReady) -> None:
         node.sources[ready.block.hash] = ready.peer
         try:
-            update = node.chain.accept_block(ready.block, now_ms=self.now_ms)
+            update = accept_block(node.chain, ready.block, now_ms=self.now_ms)
         except ConsensusError as error:
             node.punished.append((ready.peer, error.code))
             return

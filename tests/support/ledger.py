@@ -17,6 +17,7 @@ from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement,
 from facechain.consensus.validation import check_body, check_seal, check_statement, connect_block
 from facechain.node.mempool import TipState
 from support.chain import DictState
+from support.whole_steps import add_header
 
 EASY_BITS = 0x207FFFFF
 """Half of all hashes are below this target."""
@@ -125,7 +126,7 @@ class Ledger:
     def connect(self, block: Block) -> None:
         """Check a block by every rule and make it the tip."""
         check_seal(block.sealed, self.network_id)
-        node = self.tree.add_header(block.sealed)
+        node = add_header(self.tree, block.sealed)
         check_body(block.header, block.body, self.params, parent_time_ms=self.blocks[-1].header.time_ms)
         delta, _ = connect_block(self.state, block.header, block.body, self.params, self.network_id)
         self.state.apply(delta)

@@ -20,6 +20,7 @@ from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis, make_stage, seed
+from support.whole_steps import accept_block
 
 STAGES = (StageType.DATASET, StageType.TRAINING, StageType.FILTER, StageType.CLUSTERING)
 
@@ -97,7 +98,7 @@ class Registered:
 
 def follow(chain: ActiveChain, block: Block) -> Block:
     """Hand a block to the node's chain state; it must become the tip."""
-    update = chain.accept_block(block, now_ms=block.header.time_ms)
+    update = accept_block(chain, block, now_ms=block.header.time_ms)
     assert update.connected[-1].hash == block.hash, update.refused
     return block
 

@@ -12,6 +12,7 @@ from facechain.node.mempool import DurableMempool
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import BUCKETS, Table
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_genesis, make_stage
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -61,7 +62,7 @@ def fill_store(folder: Path, *, blocks: int = 8, records: int = 3, version: int 
     with LmdbStore.open(folder) as store:
         chain = ActiveChain.open(store, builder.genesis)
         for block in [*active[:4], *side, *active[4:]]:
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
         assert chain.tree.tip.hash == active[-1].hash
         pool = DurableMempool.open(store, chain.params, chain.network_id, lambda: open_tip(chain))
         sequence = builder.view().next_sequence(SUBMITTER.public)

@@ -9,6 +9,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import State, state_root, sub_roots
 from facechain.node.chain.checkpoint_votes import CheckpointVotes
+from support.whole_steps import add_header
 
 from .chain import STRANGER, ChainBuilder, DictState, solve
 
@@ -42,7 +43,7 @@ def strangers_line(
     """
     tree = BlockTree(builder.genesis_block.sealed, builder.params)
     for block in line_to(builder, fork):
-        tree.add_header(block.sealed)
+        add_header(tree, block.sealed)
     root = state_root(sub_roots(forged_state(builder, fork, key)))
     made: list[Block] = []
     parent = tree.nodes[fork.hash]
@@ -60,7 +61,7 @@ def strangers_line(
             nonce=0,
         )
         made.append(Block(seal_header(key, builder.network_id, solve(header)), body))
-        parent = tree.add_header(made[-1].sealed)
+        parent = add_header(tree, made[-1].sealed)
     return made
 
 
@@ -77,7 +78,7 @@ class ShownChain:
         self._sealed = {block.hash: block.sealed for block in blocks}
         self._blocks = {block.hash: block for block in blocks}
         for block in blocks:
-            self.tree.set_tip(self.tree.add_header(block.sealed))
+            self.tree.set_tip(add_header(self.tree, block.sealed))
 
     def withhold(self, blocks: Sequence[Block]) -> None:
         """Keep these bodies back."""
@@ -86,7 +87,7 @@ class ShownChain:
 
     def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
         self._sealed[sealed.hash] = sealed
-        return self.tree.add_header(sealed)
+        return add_header(self.tree, sealed)
 
     def block(self, block_hash: bytes) -> Block | None:
         return self._blocks.get(block_hash)

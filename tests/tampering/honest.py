@@ -12,10 +12,12 @@ from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis
 from support.light import active_blocks
+from support.linked_proofs import linked_proof
 from support.links import GOVERNORS, decide, vouch
 from support.registry import Registered, make_png, register
 from support.reinstated import History
 from support.statements import grant, reinstate, revoke, wanted_quorum, withdraw
+from support.whole_steps import accept_block
 
 FILES = [make_png(number) for number in range(5)]
 RECORD = 2
@@ -43,7 +45,7 @@ def governed() -> Registered:
     builder.mine(vouch(builder, decide(builder, revoke(Role.ADMIN, a[1]), a[2:5]), (a[2], a[3], a[5])))
     builder.mine(vouch(builder, builder.mine(), (a[3], a[4], a[5])))
     for block in active_blocks(builder)[known:]:
-        registered.chain.accept_block(block, now_ms=block.header.time_ms)
+        accept_block(registered.chain, block, now_ms=block.header.time_ms)
     assert registered.chain.tree.tip.hash == builder.tip.hash
     return registered
 
@@ -58,7 +60,7 @@ def counted() -> Honest:
     said = Retract(target=registered.batch.id, record=RECORD, reason="a reason")
     builder.mine(vouch(builder, builder.mine([builder.statement(SUBMITTER, said)]), a[1:]))
     for block in active_blocks(builder)[known:]:
-        registered.chain.accept_block(block, now_ms=block.header.time_ms)
+        accept_block(registered.chain, block, now_ms=block.header.time_ms)
     proof, _ = prove(registered)
     return Honest(name="counted", proof=proof, result=Result.WITHDRAWN, network=genesis.network_id)
 
@@ -98,6 +100,6 @@ def prove(registered: Registered) -> tuple[bytes, bytes]:
     assert SUBJECT.pixel_hash is not None
     with registered.chain.snapshot() as reader:
         (place,) = reader.claims_of_pixels(SUBJECT.pixel_hash, limit=2)
-        linked, plain = LinkProver().prove(reader, place), build_evidence(reader, place)
+        linked, plain = linked_proof(LinkProver(), reader, place), build_evidence(reader, place)
     assert Evidence.decode(linked).links
     return linked, plain

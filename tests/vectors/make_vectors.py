@@ -60,6 +60,7 @@ from support.chain import (
     seed,
 )
 from support.light import active_blocks, prove_header, proven
+from support.linked_proofs import linked_proof
 from support.links import governed_chain
 from support.registry import register
 from support.reinstated import History
@@ -577,7 +578,7 @@ def links() -> Row:
     said = Retract(target=registered.batch.id, record=1, reason="test")
     registered.mine([registered.builder.statement(ADMIN, said)])
     with registered.chain.snapshot() as chain:
-        proof = LinkProver().prove(chain, RecordPlace(2, 0, 1))
+        proof = linked_proof(LinkProver(), chain, RecordPlace(2, 0, 1))
     return {
         "what": "links that lead from the genesis' administrators to later ones, what an auditor remembers of the last, "
         "and a proof file under a link whose image was withdrawn later",

@@ -19,6 +19,7 @@ from facechain.client.auditing.trust.untrusted_chain import refuse_conflict
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, NotFoundError, RefusedError
 from facechain.client.base.responses import Fields
+from facechain.client.submitting.batch_parts import all_parts
 from facechain.consensus.audit.batch_evidence import (
     MAX_PARTS,
     BatchEvidence,
@@ -171,7 +172,7 @@ async def _part_ids(client: NodeApi, batch: bytes, *, whole: bool) -> tuple[byte
         await client.statement(batch)
     except NotFoundError:
         whole = True
-    parts = await _list_parts(client, batch) if whole else (batch,)
+    parts = await all_parts(client, batch) if whole else (batch,)
     if not parts:
         raise _not_on_chain(batch)
     return parts
@@ -281,11 +282,3 @@ async def _list_withdrawals(client: NodeApi, part: bytes) -> tuple[frozenset[int
     """Return the positions of a part's withdrawn images, and those of its erased images."""
     answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
     return frozenset(answer.numbers("withdrawn")), frozenset(answer.numbers("erased"))
-
-
-async def _list_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
-    """Return the ids of all parts, given that of one or of the group. Return none unless all are on the chain."""
-    try:
-        return Fields.of("parts", await client.get(f"/v1/batches/{batch.hex()}/parts")).hashes("parts")
-    except NotFoundError:
-        return ()

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.judgement import OtherNetwork
 
 
-def confirm_network_step(trust_option: str = "--trust-network") -> Step:
-    """Return the advice for a proof from another network. `trust_option` is the option that names a network."""
+def confirm_network_step() -> Step:
+    """Return the advice for a proof from another network."""
     return Step(
-        f"ask the author to confirm their network's id, and repeat the command with {trust_option} and that id"
+        "ask the author to confirm their network's id, and repeat the command with --trust-network and that id"
     )
 
 

@@ -150,7 +150,6 @@ class ExpressionRun:
         self,
         *,
         on_step: Callable[[int], object] = lambda _: None,
-        on_row: Callable[[dict[str, Any]], object] = lambda _: None,
         stop: Callable[[], bool] = lambda: False,
         checkpoint_images: int = DEFAULT_CHECKPOINT_IMAGES,
     ) -> ExpressionResult:
@@ -164,19 +163,19 @@ class ExpressionRun:
         saved = rows[-1]["step"] if rows else -1
         self._since, self._since_step = time.monotonic(), self.trainer.step
         if self.trainer.step and not rows:  # the run was killed while it wrote its first checkpoint
-            on_row(self._checkpoint())
+            self._checkpoint()
             saved = self.trainer.step
         while self.trainer.step < self.config.steps and not stop():
             self.trainer.run_step()
             on_step(self.config.batch)
             if self.trainer.step % every == 0:
-                on_row(self._checkpoint())
+                self._checkpoint()
                 saved = self.trainer.step
         if saved != self.trainer.step:
-            on_row(self._checkpoint())
+            self._checkpoint()
         return self._finish()
 
-    def _checkpoint(self) -> dict[str, Any]:
+    def _checkpoint(self) -> None:
         trainer = self.trainer
         seconds = time.monotonic() - self._since
         mean_losses = trainer.take_mean_losses()
@@ -203,7 +202,6 @@ class ExpressionRun:
         save_state(folder / STATE_FILE, trainer.state())
         drop_old_states(self.folder)
         self._since, self._since_step = time.monotonic(), trainer.step
-        return row
 
     def _select(self, path: Path) -> dict[str, float]:
         """Return the accuracy and macro-F1 of a saved classifier on the validation images."""

@@ -26,11 +26,6 @@ class BlockImages:
     height: int
     time_s: int
     files: tuple[bytes, ...]
-    private: frozenset[bytes]
-    """Hashes of the files that the block registers as private, and not also as public.
-
-    Nodes accept these files only in encrypted form.
-    """
     withdrawn: frozenset[bytes]
     """Hashes of the files that were withdrawn, individually or with their batch."""
 
@@ -77,7 +72,6 @@ def images_at(chain: ChainReader, state: StateView, height: int) -> BlockImages 
         height=height,
         time_s=sealed.header.time_ms // 1_000,
         files=tuple(name for _, files in batches for name in files),
-        private=private_files(body),
         withdrawn=frozenset(name for item in batches for name in _withdrawn(chain, state, *item)),
     )
 

@@ -32,7 +32,8 @@ async def test_a_light_client_follows_a_node_over_http() -> None:
             path = f"/v1/proofs/roles/producer/{key.public.hex()}"
             proof = RoleProof.decode(await served.get_bytes(path))
             assert (proof.role, proof.key) == (Role.PRODUCER, key.public)
-            assert client.check_role(proof).holds_at(tree.tip.height) is held
+            client.check_on_chain(proof.anchor.header)
+            assert proof.check().holds_at(tree.tip.height) is held
 
 
 async def test_what_is_no_role_no_key_and_no_height_is_refused() -> None:

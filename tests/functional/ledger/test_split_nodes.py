@@ -17,6 +17,7 @@ from facechain.node.store.memory import MemoryStore
 from support.chain import STRANGER, ChainBuilder, keys, make_genesis, seed
 from support.live import live_node
 from support.submitting import PAST_MS
+from support.whole_steps import accept_block
 
 ALICE, BOB, CAROL, *MINERS = keys(5, start=50)
 
@@ -44,7 +45,7 @@ def branch(builder, trunk, miner, voters, checkpoints=1):
 def chain_with(genesis, blocks):
     chain = ActiveChain.open(MemoryStore.open(), genesis)
     for block in blocks:
-        chain.accept_block(block, now_ms=2 * PAST_MS)
+        accept_block(chain, block, now_ms=2 * PAST_MS)
     return chain
 
 

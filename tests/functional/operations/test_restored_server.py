@@ -27,6 +27,7 @@ from support.lab import GENESIS, Lab, follow
 from support.live import TOKEN, live_node
 from support.live_folders import paths_in
 from support.submitting import images
+from support.whole_steps import chain_tips
 
 
 @pytest.fixture(autouse=True)
@@ -228,4 +229,4 @@ async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, 
             await second.until(lambda: second.node.chain.checkpoint_height > height)
             await server.until(lambda: paths_in(lab.layout.objects, f"**/{digest.hex()}"))
             assert server.node.chain.tree.active[final].hash == last.hash
-            assert len(second.node.chain.tree.chain_tips()) == 1
+            assert len(chain_tips(second.node.chain.tree)) == 1

@@ -11,6 +11,7 @@ from hostile.attacker import Answer, silent
 from hostile.attacks.headers import announcement_of, line, sealed_by, serving, showing
 from hostile.attacks.statements import HELD_RECEIPTS, receipts
 from hostile.registry import HELD, IGNORED, Seen, attack
+from support.whole_steps import add_header
 
 BIG_BODY = 16 * 2**20
 
@@ -23,7 +24,7 @@ def below_a_line(arena: Arena, mirror: Mirror, block: Block) -> dict[type, Answe
     """
     tree, _ = mirror.fork()
     nothing = Body(())
-    parent = tree.add_header(block.sealed)
+    parent = add_header(tree, block.sealed)
     above = line(arena, tree, parent, 8, step_ms=HEARTBEAT_MS, root=nothing.root())
     return serving([block, *(Block(sealed, nothing) for sealed in above)])
 
@@ -119,7 +120,7 @@ def large_bodies(
             nonce=0,
         )
         sealed = sealed_by(arena, header)
-        parent = tree.add_header(sealed)
+        parent = add_header(tree, sealed)
         encoded = (statement.encode(),)
         found[sealed.hash] = (
             sealed,

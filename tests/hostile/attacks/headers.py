@@ -14,6 +14,7 @@ from hostile.defences import SCALED_HEADERS
 from hostile.registry import IGNORED, Seen, attack
 from support.chain import STRANGER, ChainBuilder, solve
 from support.strangers import strangers_line
+from support.whole_steps import add_header
 
 FULL = 2_000
 FLOOD_CHAINS = 60
@@ -70,7 +71,7 @@ def line(
             nonce=0,
         )
         made.append(sealed_by(arena, header, key))
-        parent = tree.add_header(made[-1])
+        parent = add_header(tree, made[-1])
     return made
 
 

@@ -14,6 +14,7 @@ from facechain.node.wire import messages as wire
 from support.chain import PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, chain_with
 from support.strangers import strangers_line
+from support.whole_steps import take_headers
 
 
 @pytest.fixture
@@ -39,7 +40,7 @@ def sync(chain, rules):
 def show(sync, blocks, peer=1):
     """Connect a peer that sends the headers of `blocks`, and return the node's actions."""
     sync.on_connected(peer, 0.0)
-    return sync.on_headers(peer, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS)
+    return take_headers(sync, peer, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS)
 
 
 def count_sent(actions, kind):

@@ -12,6 +12,7 @@ from facechain.consensus.block import SealedHeader
 from facechain.consensus.chain import BlockTree
 from support.chain import ChainBuilder, easy_params, make_genesis, seed
 from support.trees import TreeBuilder, header
+from support.whole_steps import add_header, chain_tips
 
 
 def test_most_work_wins_and_not_most_blocks() -> None:
@@ -73,7 +74,7 @@ def test_tie_between_chains_that_grew_in_turns() -> None:
     early = build.tree.nodes[build.made[3].hash]
     assert (left.chainwork, early.chainwork) == (right.chainwork, late.chainwork)
     assert build.tree.best_candidate() is early
-    assert build.tree.chain_tips() == (early, late)
+    assert chain_tips(build.tree) == (early, late)
     above = [build.add(4), build.add(3)]
     assert build.tree.best_candidate() is above[0]
 
@@ -271,7 +272,7 @@ def test_locate_finds_the_newest_common_block() -> None:
 def test_chain_tips_most_work_first() -> None:
     build = TreeBuilder()
     long, short = build.line(0, 3), build.line(0, 1, heavy=True)
-    assert build.tree.chain_tips() == (long[-1], short[-1])
+    assert chain_tips(build.tree) == (long[-1], short[-1])
     assert build.tree.get(long[0].hash) is long[0]
     assert build.tree.get(bytes(32)) is None
 
@@ -280,7 +281,7 @@ def test_known_header_is_not_added_twice() -> None:
     build = TreeBuilder()
     node = build.add(0)
     assert build.tree.restore(build.made[1]) is node
-    assert build.tree.add_header(build.made[1]) is node
+    assert add_header(build.tree, build.made[1]) is node
     assert build.tree.active[0].children() == [node]
 
 
@@ -370,10 +371,10 @@ def test_header_with_an_unknown_or_invalid_parent() -> None:
     build = TreeBuilder()
     orphan = header(bytes(32), 1, 1)
     with pytest.raises(Temporary, match="missing-parent"):
-        build.tree.add_header(orphan)
+        add_header(build.tree, orphan)
     build.tree.mark_invalid(build.add(0))
     with pytest.raises(RuleViolation, match="bad-prevblk"):
-        build.tree.add_header(build.make(1))
+        add_header(build.tree, build.make(1))
 
 
 def test_plan_for_a_block_of_another_tree() -> None:

@@ -10,6 +10,7 @@ from facechain.consensus.proof_of_work import block_work
 from facechain.consensus.validation import next_bits
 from support.chain import PRODUCER, ChainBuilder, easy_params, make_genesis, seed
 from support.trees import TreeBuilder, header
+from support.whole_steps import add_header
 
 
 def test_root_of_the_tree_is_the_genesis_block() -> None:
@@ -92,20 +93,20 @@ def test_tree_takes_the_versions_that_it_was_told() -> None:
     block = ChainBuilder().forge(version=4)
     plain = ChainBuilder()
     with pytest.raises(Temporary, match="unknown-version"):
-        plain.tree.add_header(block.sealed)
+        add_header(plain.tree, block.sealed)
     tree = BlockTree(plain.genesis_block.sealed, plain.params, versions={1, 4})
-    assert tree.add_header(block.sealed).hash == block.hash
+    assert add_header(tree, block.sealed).hash == block.hash
 
 
 def test_headers_are_refused_in_words() -> None:
     build = TreeBuilder()
     with pytest.raises(Temporary) as missing:
-        build.tree.add_header(header(seed("nobody"), 1, 1))
+        add_header(build.tree, header(seed("nobody"), 1, 1))
     assert (missing.value.expected, missing.value.got) == ("a known parent", seed("nobody").hex())
     refused = build.add(0)
     build.tree.mark_invalid(refused)
     with pytest.raises(RuleViolation) as invalid:
-        build.tree.add_header(build.make(1))
+        add_header(build.tree, build.make(1))
     assert (invalid.value.code, invalid.value.expected, invalid.value.got) == (
         "bad-prevblk",
         "a valid parent",
@@ -117,7 +118,7 @@ def test_known_header_is_returned_even_if_its_parent_is_invalid() -> None:
     build = TreeBuilder()
     parent, child = build.line(0, 2)
     build.tree.mark_invalid(parent)
-    assert build.tree.add_header(build.made[2]) is child
+    assert add_header(build.tree, build.made[2]) is child
 
 
 def test_ancestors_are_recognized_on_and_off_the_active_chain() -> None:

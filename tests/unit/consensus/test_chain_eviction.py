@@ -7,6 +7,7 @@ from facechain.consensus.header_tree_node import StoredHeaderNode
 from facechain.consensus.proof_of_work import block_work
 from support.chain import easy_params
 from support.trees import TreeBuilder
+from support.whole_steps import chain_tips
 
 HEIGHT = 8
 
@@ -72,7 +73,7 @@ def test_only_branches_that_fork_below_the_kept_headers_are_dropped(build: TreeB
     deep, shallow = build.line(4, HEIGHT - 4), build.add(5)
     assert deep[-1].chainwork == build.tree.tip.chainwork
     assert set(build.tree.forget_past(3)) == {node.hash for node in deep}
-    assert build.tree.chain_tips() == (build.tree.tip, shallow)
+    assert chain_tips(build.tree) == (build.tree.tip, shallow)
 
 
 def test_branch_with_more_work_stays_until_it_proves_invalid(build: TreeBuilder) -> None:
@@ -100,7 +101,7 @@ def test_fork_at_an_evicted_header_reloads_the_chain_above_it(build: TreeBuilder
     tree.forget_past(1)
     side = build.add(2)
     assert heights_in_memory(tree) == list(range(2, HEIGHT + 1))
-    assert tree.chain_tips() == (tree.tip, side)
+    assert chain_tips(tree) == (tree.tip, side)
     assert [node.height for node in tree.tip.ancestors()] == list(range(HEIGHT, -1, -1))
 
 

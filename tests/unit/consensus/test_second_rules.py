@@ -19,6 +19,7 @@ from facechain.consensus.upgrade import Schedule, UpgradeNeeded, blocks_of_days,
 from facechain.consensus.validation import earliest_time
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import grant, revoke, rotation, wanted_quorum
+from support.whole_steps import add_header
 
 SECOND, THIRD, OTHER, NEW, NEWER = keys(5, start=700)
 DAY_MS = 86_400_000
@@ -204,7 +205,7 @@ def test_one_that_has_a_role_since_version_1_loses_its_authority() -> None:
     with pytest.raises(RuleViolation, match=r"unauthorized-author: .*expected a key of prime order"):
         chain.transition().check_standing(forged)
     with pytest.raises(RuleViolation) as caught:
-        chain.tree.add_header(chain.forge(producer=MIXED_KEY).sealed)
+        add_header(chain.tree, chain.forge(producer=MIXED_KEY).sealed)
     assert caught.value.code == "unauthorized-producer"
     assert (caught.value.expected, caught.value.got) == ("a key of prime order", MIXED_KEY.hex())
 

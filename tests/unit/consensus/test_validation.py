@@ -36,6 +36,7 @@ from support.chain import (
     solve,
 )
 from support.statements import grant, revoke
+from support.whole_steps import add_header
 
 
 def broken(check: Callable[[], object]) -> RuleViolation:
@@ -72,9 +73,9 @@ def time_too_new(chain: ChainBuilder) -> None:
 
 def bad_prevblk(chain: ChainBuilder) -> None:
     bad = chain.forge(state_root=ABSENT)
-    chain.tree.mark_invalid(chain.tree.add_header(bad.sealed))
+    chain.tree.mark_invalid(add_header(chain.tree, bad.sealed))
     header = replace(chain.forge().header, previous=bad.hash, height=2)
-    chain.tree.add_header(SealedHeader(solve(header), bytes(64)))
+    add_header(chain.tree, SealedHeader(solve(header), bytes(64)))
 
 
 def missing_parent(chain: ChainBuilder) -> None:

@@ -216,12 +216,6 @@ def test_what_is_remembered_is_of_one_network() -> None:
         seen(0).accept(make_genesis(name="another"), ())
 
 
-def test_age_of_the_remembered_link() -> None:
-    time_ms = links()[2].sealed.header.time_ms
-    assert seen(2).age_ms(time_ms + 90_000) == 90_000
-    assert seen(2).age_ms(time_ms - 1) == 0
-
-
 def test_other_files_hold_no_link() -> None:
     data = seen(0).encode()
     for wrong, message in (

@@ -3,7 +3,7 @@
 import io
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 import pytest
 from PIL import Image
@@ -34,6 +34,7 @@ from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, SUBMITTER, keys, make_genesis, make_stage, seed
 from support.light import active_blocks, proven
+from support.linked_proofs import linked_proof
 from support.registry import Registered, make_image_batch, make_png, register
 from support.reinstated import RECORD, History
 from support.statements import revoke
@@ -56,7 +57,7 @@ def claims(registered: Registered, *, linked: bool = True) -> list[Evidence]:
     assert SUBJECT.pixel_hash is not None
     with registered.chain.snapshot() as chain:
         places = chain.claims_of_pixels(SUBJECT.pixel_hash, limit=9)
-        prove: Callable[..., bytes] = LinkProver().prove if linked else build_evidence
+        prove: Callable[..., bytes] = partial(linked_proof, LinkProver()) if linked else build_evidence
         return [Evidence.decode(prove(chain, place)) for place in places]
 
 

@@ -18,6 +18,7 @@ from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence_collector import build_evidence
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, make_genesis, seed
+from support.linked_proofs import linked_proof
 from support.links import vouch
 from support.registry import Registered, make_image_batch, make_png, register
 from support.statements import wanted_quorum
@@ -126,7 +127,7 @@ def test_a_smaller_quorum_gives_names_too() -> None:
     registered.mine(vouch(builder, sealed, (ADMIN, OTHER)))
     with registered.chain.snapshot() as chain:
         place = RecordPlace(sealed.header.height, 0, 0)
-        evidence = Evidence.decode(LinkProver().prove(chain, place))
+        evidence = Evidence.decode(linked_proof(LinkProver(), chain, place))
     assert verify_evidence(evidence, network_id=builder.network_id).failure is None
     assert (len(evidence.links), read_provenance(evidence).author_name) == (2, "First")
     assert stand_alone().judge(evidence.encode(), builder.network_id) == ("verified", None)

@@ -295,24 +295,29 @@ def test_a_start_at_block_1_names_itself_as_block_1_and_none_is_at_block_0() -> 
 # What the chain is good for.
 
 
+def check_under(client, proof):
+    client.check_on_chain(proof.anchor.header)
+    return proof.check()
+
+
 def test_roles_and_old_headers_count_under_headers_of_the_best_chain_only() -> None:
     client = LightClient.from_genesis(scenario().genesis)
     blocks = active_blocks(scenario())
     feed(client, proven(scenario(), blocks))
     tip = blocks[-1]
     roles = RoleProof.make(scenario().state(tip), tip.sealed, Role.PRODUCER, ROTATED.public)
-    assert client.check_role(roles).is_open
+    assert check_under(client, roles).is_open
     old = HeaderProof.make(scenario().state(tip), tip.sealed, blocks[3].header)
-    client.check_ancestor(old)
+    check_under(client, old)
     stranger = strangers_line(scenario(), tip, 1)[0]
     lie = RoleProof.make(
         forged_state(scenario(), tip, STRANGER), stranger.sealed, Role.PRODUCER, STRANGER.public
     )
     assert lie.check().is_open
     with pytest.raises(ProofError, match="one of the headers, which end at block"):
-        client.check_role(lie)
+        check_under(client, lie)
     with pytest.raises(ProofError, match="one of the headers, which end at block"):
-        client.check_ancestor(replace(old, anchor=stranger.sealed))
+        check_under(client, replace(old, anchor=stranger.sealed))
 
 
 def test_a_proven_header_has_one_encoding() -> None:
@@ -339,11 +344,11 @@ def test_golden_vectors() -> None:
     for row in content["role_proofs"]:
         roles = RoleProof.decode(bytes.fromhex(row["proof"]))
         assert (roles.role.label, roles.key.hex()) == (row["role"], row["key"])
-        client.check_role(roles)
+        check_under(client, roles)
         assert [height for height in range(client.tip.height + 2) if roles.held_at(height)] == row["held_at"]
     for row in content["header_proofs"]:
         old = HeaderProof.decode(bytes.fromhex(row["proof"]))
-        client.check_ancestor(old)
+        check_under(client, old)
         assert (old.header.height, old.header.hash.hex()) == (row["height"], row["hash"])
 
 

@@ -16,6 +16,7 @@ from facechain.consensus.statement import Statement
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from support.chain import ADMIN, GENESIS_TIME_MS, PRODUCER, STRANGER, SUBMITTER, make_genesis, seed, solve
+from support.linked_proofs import linked_proof
 from support.links import make_link, vouch
 from support.registry import Registered, make_png, register
 
@@ -39,7 +40,7 @@ def good() -> Evidence:
     assert SUBJECT.pixel_hash is not None
     with registered().chain.snapshot() as chain:
         place = chain.claims_of_pixels(SUBJECT.pixel_hash, limit=1)[0]
-        return Evidence.decode(LinkProver().prove(chain, place))
+        return Evidence.decode(linked_proof(LinkProver(), chain, place))
 
 
 def walk(evidence: Evidence) -> Verdict:

@@ -11,6 +11,7 @@ from facechain.media.dataset.registration_file import (
     read_registration,
     write_registration,
 )
+from facechain.media.dataset.table import image_stem
 from facechain.media.portraits.options import PortraitOptions
 from facechain.system.errors import FileRejected
 
@@ -35,12 +36,16 @@ def test_other_people_have_other_ids():
     assert person(0, "sex=male") != person(0, "sex=female")
 
 
+def matches(hashes, row):
+    return hashes.has_values(image_stem(row), [row.get(name) for name in hashes.columns])
+
+
 def test_digest_depends_on_the_salt_but_not_on_how_a_value_is_written():
     hashes, other = (LabelHashes.of([ROW], ["age", "note"], salt) for salt in (ID, bytes(32)))
     assert hashes.details()["labels_sha256"] != other.details()["labels_sha256"]
-    assert hashes.matches({"age": 31.0, "file_name": ".\\images\\00000003.png", "mine": 1})
-    assert not hashes.matches(ROW | {"age": "31"})
-    assert not hashes.matches(ROW | {"file_name": "images/00000004.png"})
+    assert matches(hashes, {"age": 31.0, "file_name": ".\\images\\00000003.png", "mine": 1})
+    assert not matches(hashes, ROW | {"age": "31"})
+    assert not matches(hashes, ROW | {"file_name": "images/00000004.png"})
 
 
 def test_stage_names_as_many_columns_as_fit():

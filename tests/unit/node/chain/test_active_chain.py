@@ -18,6 +18,7 @@ from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis, make_stage
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -47,7 +48,7 @@ def contents(store: Store) -> dict[str, dict[bytes, bytes]]:
 
 def accept_all(chain: ActiveChain, blocks: list[Block]) -> None:
     for block in blocks:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
 
 
 def busy_blocks(
@@ -101,8 +102,8 @@ def test_a_reorganisation_leaves_exactly_what_a_clean_node_has(store: Store, bui
     accept_all(chain, [*common, *short])
     assert chain.tree.tip.hash == short[-1].hash
     for block in long[:-1]:
-        chain.accept_block(block, now_ms=NOW_MS)
-    update = chain.accept_block(long[-1], now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
+    update = accept_block(chain, long[-1], now_ms=NOW_MS)
     assert chain.tree.tip.hash == long[-1].hash
     clean = MemoryStore.open()
     accept_all(ActiveChain.open(clean, builder.genesis), [*common, *long])
@@ -133,7 +134,7 @@ def test_a_reorganisation_reports_blocks_oldest_first(builder: ChainBuilder) -> 
     long = busy_blocks(builder, 3, parent=common[-1], tag="l")
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     accept_all(chain, [*common, *short, *long[:2]])
-    update = chain.accept_block(long[2], now_ms=NOW_MS)
+    update = accept_block(chain, long[2], now_ms=NOW_MS)
     assert update.disconnected == tuple(short)
     assert update.connected == tuple(long)
 
@@ -152,7 +153,7 @@ def test_any_order_of_arrival_ends_at_the_same_place(builder: ChainBuilder, seed
         later = []
         for block in waiting:
             try:
-                chain.accept_block(block, now_ms=NOW_MS)
+                accept_block(chain, block, now_ms=NOW_MS)
             except Temporary:
                 later.append(block)
         assert len(later) < len(waiting)
@@ -170,13 +171,13 @@ def test_an_invalid_block_in_a_better_chain_is_refused_and_the_tip_stays(
     good = builder.mine()
     accept_all(chain, [good])
     bad = builder.forge(state_root=bytes(32))
-    update = chain.accept_block(bad, now_ms=NOW_MS)
+    update = accept_block(chain, bad, now_ms=NOW_MS)
     assert [(block_hash, error.code) for block_hash, error in update.refused] == [
         (bad.hash, "bad-state-root")
     ]
     assert chain.tree.tip.hash == good.hash
     with pytest.raises(RuleViolation) as caught:
-        chain.accept_block(bad, now_ms=NOW_MS)
+        accept_block(chain, bad, now_ms=NOW_MS)
     assert caught.value.code == "bad-prevblk"
 
 
@@ -184,7 +185,7 @@ def test_an_invalid_block_in_a_better_chain_is_refused_and_the_tip_stays(
 def test_a_refused_block_stays_refused_after_a_restart(tmp_path: Path, builder: ChainBuilder) -> None:
     bad = builder.forge(state_root=bytes(32))
     with LmdbStore.open(tmp_path / "store") as store:
-        assert ActiveChain.open(store, builder.genesis).accept_block(bad, now_ms=NOW_MS).refused
+        assert accept_block(ActiveChain.open(store, builder.genesis), bad, now_ms=NOW_MS).refused
     with LmdbStore.open(tmp_path / "store") as store:
         chain = ActiveChain.open(store, builder.genesis)
         assert chain.tree.nodes[bad.hash].invalid
@@ -197,9 +198,9 @@ def test_a_body_of_another_block_says_nothing_about_the_header(builder: ChainBui
     block = builder.forge([builder.statement(SUBMITTER, Cancel(note="right"))])
     wrong = Block(block.sealed, Body((builder.statement(SUBMITTER, Cancel(note="wrong"), sequence=0),)))
     with pytest.raises(RuleViolation) as caught:
-        chain.accept_block(wrong, now_ms=NOW_MS)
+        accept_block(chain, wrong, now_ms=NOW_MS)
     assert caught.value.code == "bad-merkle-root"
-    assert chain.accept_block(block, now_ms=NOW_MS).connected == (block,)
+    assert accept_block(chain, block, now_ms=NOW_MS).connected == (block,)
 
 
 @pytest.mark.slow
@@ -258,9 +259,9 @@ def test_a_pinned_block_keeps_other_chains_out(builder: ChainBuilder) -> None:
     block, other = builder.forge(), builder.forge(time_ms=builder.genesis.time_ms + 12_000)
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis, ChainPolicy(pinned={1: block.hash}))
     with pytest.raises(RuleViolation) as caught:
-        chain.accept_block(other, now_ms=NOW_MS)
+        accept_block(chain, other, now_ms=NOW_MS)
     assert caught.value.code == "below-checkpoint"
-    assert chain.accept_block(block, now_ms=NOW_MS).connected
+    assert accept_block(chain, block, now_ms=NOW_MS).connected
 
 
 def test_a_block_from_the_future_is_temporary(builder: ChainBuilder) -> None:
@@ -268,9 +269,9 @@ def test_a_block_from_the_future_is_temporary(builder: ChainBuilder) -> None:
     block = builder.forge()
     early = block.header.time_ms - builder.params.future_limit_ms - 1
     with pytest.raises(Temporary) as caught:
-        chain.accept_block(block, now_ms=early)
+        accept_block(chain, block, now_ms=early)
     assert caught.value.code == "time-too-new"
-    assert chain.accept_block(block, now_ms=early + 1).connected
+    assert accept_block(chain, block, now_ms=early + 1).connected
 
 
 def test_a_template_becomes_a_valid_block_without_what_the_rules_refuse(
@@ -283,7 +284,7 @@ def test_a_template_becomes_a_valid_block_without_what_the_rules_refuse(
     assert template.body.statements == (good,)
     assert [(item, error.code) for item, error in template.dropped] == [(stranger, "unauthorized-author")]
     block = builder.seal(template.header, template.body)
-    assert chain.accept_block(block, now_ms=NOW_MS).connected == (block,)
+    assert accept_block(chain, block, now_ms=NOW_MS).connected == (block,)
 
 
 def test_a_key_without_the_role_gets_no_template(builder: ChainBuilder) -> None:
@@ -335,7 +336,7 @@ def test_a_crash_at_any_store_operation_of_a_reorganisation_leaves_a_chain_that_
         finished = chain.tree.tip.hash == long[-1].hash
         for block in blocks:
             try:
-                chain.accept_block(block, now_ms=NOW_MS)
+                accept_block(chain, block, now_ms=NOW_MS)
             except ConsensusError as error:
                 raise AssertionError(f"after a crash at operation {number}") from error
         assert contents(store) == wanted, f"after a crash at operation {number}"

@@ -16,6 +16,7 @@ from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import CHECKPOINT_VOTES_KEY
 from facechain.node.store.schema import Table
 from support.chain import PRODUCER, STRANGER, ChainBuilder, keys, make_genesis
+from support.whole_steps import accept_block
 
 ADMINISTRATORS = keys(3, start=50)
 (OTHER_PRODUCER,) = keys(1, start=90)
@@ -65,7 +66,7 @@ def chain_with(*blocks: Sequence[Block], store: MemoryStore | None = None, **pol
     chain = ActiveChain.open(store or MemoryStore.open(), GENESIS, ChainPolicy(**policy))
     for part_of_it in blocks:
         for block in part_of_it:
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
     return chain
 
 
@@ -91,7 +92,7 @@ def test_it_goes_there_once_the_blocks_are_here() -> None:
     take(chain, parted.votes)
     assert not chain.advance().changed
     assert called_to(chain) == parted.light[0].hash
-    chain.accept_block(parted.light[0], now_ms=NOW_MS)
+    accept_block(chain, parted.light[0], now_ms=NOW_MS)
     assert chain.tree.tip.hash == parted.light[0].hash
     # The votes are in no block yet, and hold it all the same.
     assert chain.checkpoint_height == parted.light[0].header.height
@@ -113,7 +114,7 @@ def test_a_restarted_node_still_shows_the_votes_that_no_block_has():
     take(chain, parted.votes)
     unknown, builder = Checkpoint(height=99, block_hash=bytes(32)), ChainBuilder(GENESIS)
     take(chain, [builder.statement(key, unknown, sequence=1) for key in ADMINISTRATORS[:2]])
-    chain.accept_block(parted.light[1], now_ms=NOW_MS)
+    accept_block(chain, parted.light[1], now_ms=NOW_MS)
     restarted = chain_with(store=store)
     assert restarted.checkpoint_height == parted.light[0].header.height
     assert set(restarted.votes.told()) == {vote.leaf for vote in parted.votes}
@@ -128,7 +129,7 @@ def test_votes_are_stored_apart_only_until_a_block_has_them():
     chain = chain_with([first], store=store)
     take(chain, votes)
     for block, is_apart in ((second, True), (builder.mine(votes), False)):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
         with store.read() as reader:
             assert (reader.get(Table.META, CHECKPOINT_VOTES_KEY) is not None) is is_apart
 
@@ -137,7 +138,7 @@ def test_forced_rollback_forgets_the_votes_that_would_call_the_node_back():
     parted, store = part(ADMINISTRATORS[:2], sealed=False), MemoryStore.open()
     chain = chain_with(parted.trunk, parted.light[:1], store=store)
     take(chain, parted.votes)
-    chain.accept_block(parted.light[1], now_ms=NOW_MS)
+    accept_block(chain, parted.light[1], now_ms=NOW_MS)
     roll_back_store(store, len(parted.trunk), force=True)
     restarted = chain_with(parted.heavy, parted.light, store=store)
     assert (restarted.tree.tip.hash, restarted.votes.told()) == (parted.heavy[-1].hash, ())
@@ -175,7 +176,7 @@ def test_a_node_stays_with_the_checkpoint_that_it_accepted() -> None:
     take(held, parted.votes)
     assert held.checkpoint_height == 4
     for block in (*parted.trunk, *parted.light):
-        held.accept_block(block, now_ms=NOW_MS)
+        accept_block(held, block, now_ms=NOW_MS)
     assert held.tree.tip.hash == own[-1].hash
 
 

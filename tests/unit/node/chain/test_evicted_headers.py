@@ -15,6 +15,7 @@ from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import WORK_PREFIX
 from facechain.node.store.schema import Table
 from support.chain import GENESIS_TIME_MS, ChainBuilder, make_genesis
+from support.whole_steps import accept_block, add_header
 
 NOW_MS = GENESIS_TIME_MS * 2
 KEPT = 4
@@ -37,10 +38,10 @@ def opened(store: MemoryStore, builder: ChainBuilder, monkeypatch: pytest.Monkey
 def give(chain: ActiveChain, builder: ChainBuilder, block: Block) -> None:
     """Hand over a block, and first those below it that are not known, as a peer does."""
     try:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     except Temporary:
         give(chain, builder, builder.blocks[block.header.previous])
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
 
 
 def late(builder: ChainBuilder, parent: Block, by_ms: int = 1) -> Block:
@@ -79,7 +80,7 @@ def test_forks_at_any_depth_and_restarts_change_nothing(
         block = builder.blocks[line[max(len(line) - 1 - back, 0)].hash]
         for _ in range(rng.randint(1, 6) + (back if rng.random() < 0.6 else 0)):
             block = late(builder, block, rng.randint(1, 50))
-            moved = every.accept_block(block, now_ms=NOW_MS)
+            moved = accept_block(every, block, now_ms=NOW_MS)
             give(few, builder, block)
             deepest = max(deepest, len(moved.disconnected))
         if rng.random() < 0.4:
@@ -97,7 +98,7 @@ def test_old_headers_leave_the_memory_and_are_still_known(
     blocks = builder.mine_many(40)
     side = late(builder, blocks[2])
     for block in (*blocks[:5], side, *blocks[5:]):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
         assert len(chain.tree.nodes) <= 2 * KEPT + 4
     old = chain.tree.get(blocks[2].hash)
     assert isinstance(old, StoredHeaderNode)
@@ -116,7 +117,7 @@ def test_a_store_with_marks_is_sound(builder: ChainBuilder, monkeypatch: pytest.
     store = MemoryStore.open()
     chain = opened(store, builder, monkeypatch)
     for block in builder.mine_many(30):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     with store.read() as reader:
         assert next(reader.scan(Table.META, start=WORK_PREFIX))[0].startswith(WORK_PREFIX)
         report = VerifyReport(level=Level.STATE)
@@ -132,11 +133,11 @@ def test_a_refused_block_far_below_stays_refused(
     blocks = builder.mine_many(30)
     side = late(builder, blocks[1])
     for block in (*blocks[:3], side):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     rule = RuleViolation("bad-state-root", expected="another", got="this")
-    chain.refuse(InvalidBlock(chain.tree.nodes[side.hash], rule))
+    chain.keep_refusal(side.hash, chain.mark_refused(InvalidBlock(chain.tree.nodes[side.hash], rule)))
     for block in blocks[3:]:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     for again in (chain, opened(store, builder, monkeypatch)):
         assert side.hash not in again.tree.nodes
         for item in (side, builder.mine(parent=side)):
@@ -150,7 +151,7 @@ def test_a_store_without_marks_is_read_once_and_marked(
     store = MemoryStore.open()
     every = ActiveChain.open(store, builder.genesis)
     for block in builder.mine_many(31):
-        every.accept_block(block, now_ms=NOW_MS)
+        accept_block(every, block, now_ms=NOW_MS)
     few = opened(store, builder, monkeypatch)
     with store.read() as reader:
         marks = [key for key, _ in reader.scan(Table.META, start=WORK_PREFIX, stop=WORK_PREFIX + b"\xff")]
@@ -169,7 +170,7 @@ def test_a_tree_goes_back_below_what_it_holds(builder: ChainBuilder, monkeypatch
     tree = opened(store, builder, monkeypatch).tree
     old, below_tip = tree.active[1], builder.blocks[tree.active[11].hash]
     assert tree.active.first > 1
-    beside = tree.add_header(late(builder, below_tip).sealed)
+    beside = add_header(tree, late(builder, below_tip).sealed)
     assert tree.is_ancestor(old, beside)
     assert not tree.is_ancestor(tree.tip, beside)
     assert not hasattr(old, "colour")

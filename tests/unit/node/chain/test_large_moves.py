@@ -9,6 +9,7 @@ from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import BUCKETS
 from support.chain import SUBMITTER, ChainBuilder, make_genesis, make_stage
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -35,7 +36,7 @@ def branch(builder: ChainBuilder, count: int, name: str) -> list[Block]:
 
 def accept_all(chain: ActiveChain, blocks: list[Block]) -> None:
     for block in blocks:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
 
 
 def contents(store: MemoryStore) -> dict[str, dict[bytes, bytes]]:
@@ -50,7 +51,7 @@ def test_steps_add_up_to_one_move(builder: ChainBuilder, monkeypatch: pytest.Mon
     settled = []
     settle = chain.settle
     monkeypatch.setattr(chain, "settle", lambda done: settled.append(done.target.hash) or settle(done))
-    update = chain.accept_block(long[2], now_ms=NOW_MS)
+    update = accept_block(chain, long[2], now_ms=NOW_MS)
     assert settled == [short[0].hash, builder.genesis_block.hash, *(block.hash for block in long)]
     assert (update.disconnected, update.connected) == (tuple(short), tuple(long))
     monkeypatch.undo()
@@ -79,7 +80,7 @@ def test_a_move_that_was_broken_off_ends_when_the_store_is_opened(
 
     monkeypatch.setattr(chain, "execute", execute_some)
     with pytest.raises(StoreFull):
-        chain.accept_block(long[2], now_ms=NOW_MS)
+        accept_block(chain, long[2], now_ms=NOW_MS)
     assert ActiveChain.open(store.reopen(), builder.genesis).tree.tip.hash == long[2].hash
 
 
@@ -94,7 +95,7 @@ def test_an_invalid_block_half_way_leads_back(builder: ChainBuilder) -> None:
         above.append(builder.forge(parent=good[0], time_ms=time_ms, **changes))
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     accept_all(chain, [*short, *good, *above[:-1]])
-    update = chain.accept_block(above[-1], now_ms=NOW_MS)
+    update = accept_block(chain, above[-1], now_ms=NOW_MS)
     assert [block_hash for block_hash, _ in update.refused] == [bad.hash]
     assert not update.changed
     assert chain.tree.tip.hash == short[-1].hash

@@ -10,6 +10,7 @@ from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
 from support.light import active_blocks, authority_chain
 from support.statements import grant, rotation
 from support.strangers import strangers_line
+from support.whole_steps import accept_block
 
 (NEWCOMER, ROTATED) = keys(2, start=90)
 NOW_MS = 10**14
@@ -18,7 +19,7 @@ NOW_MS = 10**14
 def open_chain(builder: ChainBuilder) -> ActiveChain:
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     return chain
 
 
@@ -58,7 +59,7 @@ def test_roles_that_a_branch_grants_and_rotates_count_in_it() -> None:
     for block in branch:
         chain.accept_header(block.sealed, now_ms=NOW_MS)
     for block in branch:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     assert chain.tree.tip.hash == branch[-1].hash
 
 
@@ -92,9 +93,9 @@ def test_headers_that_came_before_their_parents_are_judged_when_those_are_connec
     for block in (*honest, *branch):
         chain.accept_header(block.sealed, now_ms=NOW_MS)
     assert chain.tree.best_header.hash == branch[-1].hash
-    chain.accept_block(honest[0], now_ms=NOW_MS)
+    accept_block(chain, honest[0], now_ms=NOW_MS)
     assert not chain.tree.nodes[branch[0].hash].invalid
-    chain.accept_block(honest[1], now_ms=NOW_MS)
+    accept_block(chain, honest[1], now_ms=NOW_MS)
     assert all(chain.tree.nodes[block.hash].invalid for block in branch)
     assert chain.tree.best_header.hash == honest[-1].hash
     with pytest.raises(RuleViolation, match="bad-prevblk"):
@@ -114,7 +115,7 @@ def test_stored_headers_of_strangers_are_judged_when_the_store_is_opened() -> No
     store.transact(chain.flush_pending)
     chain.forget_flushed()
     for block in honest:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     assert chain.tree.best_header is chain.tree.tip
     again = ActiveChain.open(store.reopen(), builder.genesis)
     assert again.tree.nodes[branch[2].hash].invalid

@@ -12,6 +12,7 @@ from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.protocol_version_watch import VersionWatch
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
+from support.whole_steps import accept_block
 
 OTHER = keys(1, start=90)[0]
 NOW_MS = 2 * make_genesis().time_ms
@@ -27,7 +28,7 @@ def stopped(builder: ChainBuilder) -> ActiveChain:
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     asked = builder.statement(ADMIN, ProtocolUpgrade(version=7, activation_height=3))
     for block in (builder.mine(), builder.mine([asked])):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     assert chain.upgrade_needed() is not None
     return chain
 
@@ -46,7 +47,7 @@ async def test_it_goes_on_when_the_network_is_on_another_branch(builder: ChainBu
     for _ in range(3):
         parent = builder.mine(parent=parent, key=OTHER)
         watch.on_blocks()
-        chain.accept_block(parent, now_ms=NOW_MS)
+        accept_block(chain, parent, now_ms=NOW_MS)
     watch.on_tip()
     assert chain.tree.tip.hash == parent.hash
     done, _ = await asyncio.wait([task], timeout=0.5)

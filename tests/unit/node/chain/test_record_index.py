@@ -21,6 +21,7 @@ from facechain.node.store.record_runs.absence_proof_trees import RunTrees
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_batch, make_genesis, make_records, seed
 from support.links import vouch
 from support.registry import follow
+from support.whole_steps import accept_block
 
 COUNTS = (1, 20, 3, 1, 1, 40, 2, 1, 1, 1, 5)
 
@@ -46,7 +47,7 @@ def mine_batch(
     block = builder.mine(
         [builder.statement(SUBMITTER, payload, batch=header, sequence=sequence)], parent=parent
     )
-    update = chain.accept_block(block, now_ms=block.header.time_ms)
+    update = accept_block(chain, block, now_ms=block.header.time_ms)
     assert not update.refused
     return block
 

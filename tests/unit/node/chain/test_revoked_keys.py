@@ -14,6 +14,7 @@ from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
 from support.statements import revoke
+from support.whole_steps import accept_block
 
 (ROGUE,) = keys(1, start=700)
 NOW_MS = 2 * make_genesis().time_ms
@@ -57,7 +58,7 @@ async def test_the_revoking_block_itself_may_hold_what_waited(builder: ChainBuil
     revocation = builder.statement(ADMIN, revoke(Role.SUBMITTER, SUBMITTER))
     block = builder.mine([revocation, late])
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
-    assert chain.accept_block(block, now_ms=NOW_MS).connected == (block,)
+    assert accept_block(chain, block, now_ms=NOW_MS).connected == (block,)
 
 
 def branches(builder: ChainBuilder) -> tuple[list[Block], list[Block], Block]:
@@ -76,7 +77,7 @@ def branches(builder: ChainBuilder) -> tuple[list[Block], list[Block], Block]:
 
 def tip_after(chain: ActiveChain, blocks: Sequence[Block]) -> bytes:
     for block in blocks:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     return chain.tree.tip.hash
 
 
@@ -109,5 +110,5 @@ def test_a_revoked_key_seals_nothing_above_its_revocation(builder: ChainBuilder)
     tip_after(chain, trunk)
     forged = builder.forge(parent=trunk[-1], key=ROGUE)
     with pytest.raises(RuleViolation, match="producer") as caught:
-        chain.accept_block(forged, now_ms=NOW_MS)
+        accept_block(chain, forged, now_ms=NOW_MS)
     assert caught.value.code == "unauthorized-producer"

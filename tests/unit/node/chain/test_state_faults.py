@@ -18,6 +18,7 @@ from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -52,7 +53,7 @@ def test_a_body_that_was_stored_before_its_parents_is_loaded_again(
         chain = ActiveChain.open(store, builder.genesis)
         assert chain.tree.best_header.hash == blocks[3].hash
         for block in blocks[:3]:
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
         assert chain.tree.tip.hash == blocks[3].hash
 
 
@@ -66,7 +67,7 @@ def test_a_stored_header_without_its_parent_does_not_keep_the_node_from_starting
     row = bad.sealed.encode() + bytes([HEADER_FLAG_INVALID])
     store.transact(lambda writer: writer.put(Table.HEADERS, bad.hash, row))
     chain = ActiveChain.open(store, builder.genesis)
-    assert chain.accept_block(first, now_ms=NOW_MS).connected == (first,)
+    assert accept_block(chain, first, now_ms=NOW_MS).connected == (first,)
 
 
 def test_a_refused_block_that_lay_in_the_store_stays_refused_after_a_restart(builder: ChainBuilder) -> None:
@@ -124,7 +125,7 @@ def test_headers_that_nobody_gives_bodies_for_are_forgotten(
     monkeypatch.setattr(chainstate, "HEADERS_WAITING_MAX", 10)
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in builder.mine_many(20):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     known = set(chain.tree.nodes)
     for fork in range(30):
         parent = builder.genesis_block
@@ -145,12 +146,12 @@ def test_a_heavier_chain_of_headers_is_kept_while_others_are_forgotten(
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     trunk = builder.mine_many(4)
     for block in trunk:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     heavier = builder.mine_many(12, parent=trunk[1])
     for block in heavier:
         chain.accept_header(block.sealed, now_ms=NOW_MS)
     for block in heavier:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     assert chain.tree.tip.hash == heavier[-1].hash
 
 

@@ -19,6 +19,7 @@ from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.index.catalogue import Catalogue
 from facechain.node.store.memory import MemoryStore
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis, make_stage, seed
+from support.whole_steps import accept_block
 
 PARTS = [make_batch(2, name=f"part {index}", part_index=index, part_count=2) for index in range(2)]
 GROUP = group_id(header.records_root for _, header in PARTS)
@@ -44,7 +45,7 @@ def stores():
         for length in (3, 8, 14):
             chain = ActiveChain.open(MemoryStore(), builder.genesis)
             for block in blocks[:length]:
-                chain.accept_block(block, now_ms=block.header.time_ms)
+                accept_block(chain, block, now_ms=block.header.time_ms)
             found.append((chain, model.id))
     return found
 
@@ -141,7 +142,7 @@ def test_upgrade_finds_the_private_batches_and_reads_nothing_else_again(tmp_path
     state = ActiveChain.open(MemoryStore(), builder.genesis)
     for is_public in (True, False, True):
         block = builder.mine([builder.batch(SUBMITTER, public=is_public)])
-        state.accept_block(block, now_ms=block.header.time_ms)
+        accept_block(state, block, now_ms=block.header.time_ms)
     for is_upgraded in (False, True):
         with state.snapshot() as chain, kept_in(path) as catalogue:
             assert catalogue._highest_gap() == (range(2, 3) if is_upgraded else range(0))
@@ -155,7 +156,7 @@ def test_upgrade_finds_the_versions_that_the_earlier_release_passed_over(tmp_pat
     stage = builder.statement(SUBMITTER, make_stage(StageType.CLUSTERING, replaces=old.hex()))
     batch = builder.batch(SUBMITTER, clustering=stage.id)
     state, block = ActiveChain.open(MemoryStore(), builder.genesis), builder.mine([stage, batch])
-    state.accept_block(block, now_ms=block.header.time_ms)
+    accept_block(state, block, now_ms=block.header.time_ms)
     for _ in ("new", "upgraded"):
         with state.snapshot() as chain, kept_in(path) as catalogue:
             assert catalogue.replacing(chain, old, [SUBMITTER.public], limit=9) == [batch.id]

@@ -8,6 +8,7 @@ from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_stage
+from support.whole_steps import accept_block
 
 
 class CountingReader:
@@ -28,7 +29,7 @@ def test_a_block_is_decoded_once_and_few_are_kept():
     for number in range(BODIES_KEPT + 3):
         statements = [builder.batch(PRODUCER, name=f"{number}"), builder.statement(SUBMITTER, make_stage())]
         blocks.append(builder.mine(statements))
-        chain.accept_block(blocks[-1], now_ms=blocks[-1].header.time_ms)
+        accept_block(chain, blocks[-1], now_ms=blocks[-1].header.time_ms)
     prune_store(store, keep=BODIES_KEPT)
     with store.read() as reader:
         counting = CountingReader(reader)

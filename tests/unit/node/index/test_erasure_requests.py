@@ -9,6 +9,7 @@ from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS
+from support.whole_steps import accept_block
 
 BATCH = "ab" * 32
 
@@ -41,7 +42,7 @@ def test_requests_outlast_a_restart_a_damaged_file_and_a_reorganisation(tmp_path
 
     def mine(*statements, **where):
         block = builder.mine(statements, **where)
-        chain.accept_block(block, now_ms=FAR_FUTURE_MS)
+        accept_block(chain, block, now_ms=FAR_FUTURE_MS)
         return block
 
     def records_after_a_start():

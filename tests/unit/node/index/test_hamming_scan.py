@@ -36,19 +36,12 @@ def test_it_finds_what_a_comparison_one_by_one_finds(monkeypatch: pytest.MonkeyP
     draw = random.Random(5)
     wanted = [HashQuery(phash=draw.randbytes(32), max_distance=distance) for distance in (256, 120, 110)]
     expected = one_by_one(held, wanted)
-    assert find_near(held, wanted, limit=100, scanned_max=100) == (expected, 72, True)
-    assert find_near(held, wanted, limit=5, scanned_max=100) == (expected[:5], 72, True)
-    assert find_near(held, wanted[1:], limit=99, scanned_max=99)[0] == one_by_one(held, wanted[1:])
+    assert find_near(held, wanted, limit=100) == (expected, 72)
+    assert find_near(held, wanted, limit=5) == (expected[:5], 72)
+    assert find_near(held, wanted[1:], limit=99)[0] == one_by_one(held, wanted[1:])
 
 
 def test_the_opposite_of_a_hash_is_the_farthest() -> None:
     held = [(Place(3, 0), b"\xff" * 32 + bytes(32))]
-    found, _, _ = find_near(held, [HashQuery(phash=bytes(32), max_distance=256)], limit=9, scanned_max=9)
+    found, _ = find_near(held, [HashQuery(phash=bytes(32), max_distance=256)], limit=9)
     assert [(near.distance, near.place.record) for near in found] == [(0, 1), (256, 0)]
-
-
-def test_it_stops_before_the_batch_that_is_one_too_many() -> None:
-    held = columns([4, 4, 4])
-    wanted = [HashQuery(phash=held[2][1][:32], max_distance=0)]
-    assert find_near(held, wanted, limit=1, scanned_max=8) == ([], 8, False)
-    assert find_near(held, wanted, limit=1, scanned_max=9)[1:] == (12, True)

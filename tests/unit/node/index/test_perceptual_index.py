@@ -16,6 +16,7 @@ from facechain.node.index.perceptual_index import HashIndex
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
 from support.chain import SUBMITTER, ChainBuilder, make_batch, make_genesis
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 BATCH = 5
@@ -69,7 +70,7 @@ class Chain:
             payload, header = make_batch(BATCH, name=f"{tag}{number}")
             batch = self.builder.statement(SUBMITTER, payload, batch=header, parent=parent)
             parent = self.builder.mine([batch], parent=parent)
-            self.state.accept_block(parent, now_ms=NOW_MS)
+            accept_block(self.state, parent, now_ms=NOW_MS)
             blocks.append(parent)
         return blocks
 
@@ -86,7 +87,7 @@ class Chain:
             (near, 3),
             ([*near[:2], HashQuery(phash=bytes(32), max_distance=256)], 9),
         ):
-            expected, scanned, _ = find_near(reader.phashes(), wanted, limit=limit)
+            expected, scanned = find_near(reader.phashes(), wanted, limit=limit)
             assert expected
             assert self.index.search(reader, wanted, limit=limit) == (expected, scanned)
             oldest = sorted(find_near(reader.phashes(), wanted, limit=999)[0], key=lambda near: near.place)

@@ -7,6 +7,7 @@ from facechain.node.index.watermark_index import WatermarkIndex, records_with
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.store.memory import MemoryStore
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, make_records, seed
+from support.whole_steps import accept_block
 
 
 def code(name, index):
@@ -27,12 +28,12 @@ def test_batches_are_found_by_seed_and_index_and_leave_with_their_block():
     store = MemoryStore()
     chain = ActiveChain.open(store, builder.genesis)
     for block in (first, stale):
-        chain.accept_block(block, now_ms=block.header.time_ms)
+        accept_block(chain, block, now_ms=block.header.time_ms)
     assert find(found, store, "first") == (Place(1, 0),)
     assert find(found, store, "first", 3) == ()
     assert find(found, store, "stale") == (Place(2, 0),)
     for block in longer:
-        chain.accept_block(block, now_ms=block.header.time_ms)
+        accept_block(chain, block, now_ms=block.header.time_ms)
     assert find(found, store, "stale") == ()
     assert find(found, store, "late") == (Place(3, 0),)
 
@@ -42,7 +43,7 @@ def test_a_pruned_batch_may_have_any_picture():
     chain = ActiveChain.open(store, builder.genesis)
     for number in range(3):
         block = builder.mine([builder.batch(PRODUCER, 3, name=f"batch {number}")])
-        chain.accept_block(block, now_ms=block.header.time_ms)
+        accept_block(chain, block, now_ms=block.header.time_ms)
     prune_store(store, keep=1)
     assert find(WatermarkIndex(), store, "batch 0", 99) == (Place(1, 0),)
     assert find(WatermarkIndex(), store, "batch 2", 99) == ()

@@ -15,6 +15,7 @@ from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.schema import Table
 from support.chain import ADMIN, ChainBuilder, make_genesis
 from support.stored_chain import NOW_MS, fill_store, stored_rows
+from support.whole_steps import accept_block
 
 LATER = 4
 
@@ -27,11 +28,11 @@ def later(tmp_path):
     (tmp_path / "data").mkdir(mode=0o700)
     with LmdbStore.open(tmp_path / "data" / "store") as store:
         chain = ActiveChain.open(store, builder.genesis, versions=(1, LATER))
-        chain.accept_block(first, now_ms=NOW_MS)
+        accept_block(chain, first, now_ms=NOW_MS)
         for height in range(2, 6):
             time_ms = first.header.time_ms + height * builder.params.spacing_ms
             template = chain.make_template((), producer=first.header.producer, now_ms=time_ms)
-            chain.accept_block(builder.seal(template.header, template.body), now_ms=NOW_MS)
+            accept_block(chain, builder.seal(template.header, template.body), now_ms=NOW_MS)
         store.transact(lambda writer: writer.put(Table.META, b"of a newer release", b"1"))
         return chain
 

@@ -10,6 +10,7 @@ from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.verify import Level, verify_store
 from facechain.node.store.lmdb_store import LmdbStore
 from support.chain import SUBMITTER, ChainBuilder, make_batch, make_genesis
+from support.whole_steps import accept_block
 
 
 @pytest.mark.slow
@@ -23,7 +24,7 @@ def test_a_snapshot_start_takes_the_record_index_over(
         for number in range(11):
             payload, header = make_batch(number + 1, name=f"batch {number}")
             block = builder.mine([builder.statement(SUBMITTER, payload, batch=header)])
-            chain.accept_block(block, now_ms=block.header.time_ms)
+            accept_block(chain, block, now_ms=block.header.time_ms)
     verify_store(tmp_path / "a", Level.STATE)
     export_snapshot(tmp_path / "a", tmp_path / "snapshot")
     import_snapshot(tmp_path / "b", tmp_path / "snapshot", expected=builder.tip.hash)
@@ -32,4 +33,4 @@ def test_a_snapshot_start_takes_the_record_index_over(
         chain = ActiveChain.open(store, builder.genesis)
         payload, header = make_batch(5, name="later")
         block = builder.mine([builder.statement(SUBMITTER, payload, batch=header)])
-        assert chain.accept_block(block, now_ms=block.header.time_ms).connected
+        assert accept_block(chain, block, now_ms=block.header.time_ms).connected

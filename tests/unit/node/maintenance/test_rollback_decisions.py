@@ -15,6 +15,7 @@ from facechain.node.maintenance.rollback import Rollback, roll_back_store
 from facechain.node.store.memory import MemoryStore
 from support.chain import ADMIN, PRODUCER, ChainBuilder, make_genesis, seed, solve
 from support.statements import revoke
+from support.whole_steps import accept_block
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -41,7 +42,7 @@ async def test_the_chain_goes_on_without_the_decision(payload: AnyPayload, undo:
     blocks = [*builder.mine_many(3), builder.mine([decision, batch])]
     chain = ActiveChain.open(store, builder.genesis)
     for block in blocks:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     done = undo(store, decision.id)
     assert (done.blocks, done.statements, done.dropped) == (1, 1, (decision.id,))
     chain = ActiveChain.open(store, builder.genesis)
@@ -69,7 +70,7 @@ async def test_the_chain_goes_on_without_the_decision(payload: AnyPayload, undo:
 def test_a_statement_that_waits_can_be_dropped_alone_and_an_unknown_one_is_named() -> None:
     builder, store = ChainBuilder(make_genesis(heartbeat_ms=0)), MemoryStore.open()
     chain = ActiveChain.open(store, builder.genesis)
-    chain.accept_block(builder.mine(), now_ms=NOW_MS)
+    accept_block(chain, builder.mine(), now_ms=NOW_MS)
     waiting = builder.batch()
     ChainWriter.open(chain, lambda: NOW_MS).mempool.submit([waiting])
     with pytest.raises(MaintenanceRefused, match=f"--drop .* mempool: {seed('nothing').hex()}"):

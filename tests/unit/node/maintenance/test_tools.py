@@ -27,6 +27,7 @@ from facechain.node.store.meta_keys import BASE_KEY
 from facechain.node.store.schema import Table
 from facechain.system.data_dir import DataDir
 from support.stored_chain import NOW_MS, StoredChain, busy_block, fill_store, stored_rows
+from support.whole_steps import accept_block
 
 
 @pytest.fixture
@@ -71,7 +72,7 @@ def test_rollback_keeps_statements_and_the_node_takes_the_blocks_again(
         waiting = [item.leaf for block in stored.active[5:] for item in block.body.statements]
         assert [item.leaf for item in pool.select()] == [*waiting, stored.promised.leaf]
         for block in stored.active[5:]:
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
         assert chain.tree.tip.hash == stored.active[-1].hash
     assert verify_store(folder, Level.STATE).height == 8
 
@@ -168,7 +169,7 @@ def test_prune_keeps_headers_state_and_signed_headers(folder: Path, stored: Stor
             assert reader.statement(stage.id) == (Place(1, 0), stage)
             assert reader.statement(batch.id) is None
             assert reader.place_of(batch.id) == Place(1, 1)
-        chain.accept_block(busy_block(stored.builder, "after"), now_ms=NOW_MS)
+        accept_block(chain, busy_block(stored.builder, "after"), now_ms=NOW_MS)
         assert chain.tree.tip.height == 9
     assert prune(folder, 3).pruned_below == 7
     assert verify_store(folder, Level.INDEXES).height == 9
@@ -185,7 +186,7 @@ def test_a_pruned_node_reorganises_down_to_where_its_bodies_end(folder: Path, st
             while branch[-1].header.height < 10 + moves:
                 branch.append(busy_block(builder, f"fork {fork} {len(branch)}", parent=branch[-1]))
             for block in branch:
-                chain.accept_block(block, now_ms=NOW_MS)
+                accept_block(chain, block, now_ms=NOW_MS)
             assert (chain.tree.tip.hash == branch[-1].hash) == moves
 
 
@@ -276,7 +277,7 @@ def test_a_snapshot_makes_a_store_that_goes_on(tmp_path: Path, folder: Path, sto
     with LmdbStore.open(other) as store:
         chain = ActiveChain.open(store, stored.builder.genesis)
         assert chain.lowest_fork == 8
-        chain.accept_block(stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
+        accept_block(chain, stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
         assert chain.tree.tip.height == 9
     assert verify_store(other, Level.STATE).height == 9
     with pytest.raises(MaintenanceRefused, match="no undo data below height 8"):
@@ -302,7 +303,7 @@ def test_a_pruned_store_makes_a_snapshot_too(tmp_path: Path, folder: Path, keep:
     assert all(rows == theirs[name] for name, rows in ours.items() if name not in own)
     with LmdbStore.open(other) as store:
         chain = ActiveChain.open(store, stored.builder.genesis)
-        chain.accept_block(stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
+        accept_block(chain, stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
         assert (chain.tree.tip.height, chain.pruned_below) == (9, pruned)
 
 

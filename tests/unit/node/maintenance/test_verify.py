@@ -21,6 +21,7 @@ from facechain.node.store.schema import PROBE_KEY, Table, height_key
 from support.chain import ChainBuilder, make_genesis
 from support.long_chain import connect_all
 from support.stored_chain import StoredChain, fill_store
+from support.whole_steps import accept_block
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +73,7 @@ def test_a_block_off_the_chain_that_came_after_pruning_is_no_damage(tmp_path: Pa
         prune_store(store, 2)
     with LmdbStore.open(tmp_path) as store:
         chain = ActiveChain.open(store, builder.genesis)
-        chain.accept_block(late, now_ms=now_ms)
+        accept_block(chain, late, now_ms=now_ms)
         store.transact(chain.flush_pending)
     report = check(tmp_path, Level.BODIES)
     assert late.header.height < report.pruned_below

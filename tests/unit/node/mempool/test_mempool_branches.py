@@ -17,6 +17,7 @@ from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.schema import LEFT_TIP_KEY, Table
 from support.chain import ADMIN, SUBMITTER, ChainBuilder, make_genesis
 from support.long_chain import LongChain
+from support.whole_steps import accept_block
 
 GENESIS = make_genesis()
 NOW_MS = 2 * GENESIS.time_ms
@@ -40,7 +41,7 @@ class Half:
     def take(self, *blocks: Block) -> tuple[Drop, ...]:
         drops: tuple[Drop, ...] = ()
         for block in blocks:
-            update = self.chain.accept_block(block, now_ms=NOW_MS)
+            update = accept_block(self.chain, block, now_ms=NOW_MS)
             drops += self.durable.on_update(connected=update.connected, disconnected=update.disconnected)
         return drops
 

@@ -26,6 +26,7 @@ from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis, make_stage
 from support.light import active_blocks
+from support.linked_proofs import linked_proof
 from support.links import (
     GOVERNORS,
     Governed,
@@ -36,6 +37,7 @@ from support.links import (
 )
 from support.registry import Registered, make_png, register
 from support.statements import grant
+from support.whole_steps import accept_block
 
 NOW_MS = 10**14
 FILES = [make_png(number) for number in range(3)]
@@ -45,7 +47,7 @@ def prove(registered: Registered, prover: LinkProver | None = None, record: int 
     digest = pixel_hash(decode_image(FILES[record]))
     with registered.chain.snapshot() as chain:
         (place,) = chain.claims_of_pixels(digest, limit=2)
-        data = (prover or LinkProver()).prove(chain, place)
+        data = linked_proof(prover or LinkProver(), chain, place)
     evidence = Evidence.decode(data)
     assert evidence.encode() == data
     verdict = verify_evidence(evidence, network_id=registered.chain.network_id)
@@ -127,7 +129,7 @@ def test_as_few_links_as_lead_to_the_highest_block() -> None:
 def chain_of(governed: Governed) -> ActiveChain:
     chain = ActiveChain.open(MemoryStore.open(), governed.builder.genesis)
     for block in active_blocks(governed.builder):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     return chain
 
 
@@ -151,7 +153,7 @@ def test_the_links_are_completed_when_the_last_vote_comes() -> None:
     chain, counts = ActiveChain.open(MemoryStore.open(), genesis), []
     for added in (blocks, [last_vote]):
         for block in added:
-            chain.accept_block(block, now_ms=NOW_MS)
+            accept_block(chain, block, now_ms=NOW_MS)
         with chain.snapshot() as reader:
             found = prover._covering(reader, 1)
         assert found is not None
@@ -173,7 +175,7 @@ def test_links_lead_past_a_change_of_the_quorum(tmp_path: Path) -> None:
     builder = chain_with_fewer_administrators().builder
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     assert chain.votes.final == (chain.tree.tip.height - 1, builder.tip.header.previous), "two were enough"
     with chain.snapshot() as reader:
         found = LinkProver(tmp_path / "links")._covering(reader, 1)
@@ -193,7 +195,7 @@ def test_votes_are_gathered_from_several_blocks() -> None:
         builder.mine(vouch(builder, builder.tip, (key,)))
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for item in active_blocks(builder):
-        chain.accept_block(item, now_ms=NOW_MS)
+        accept_block(chain, item, now_ms=NOW_MS)
     with chain.snapshot() as reader:
         found = LinkProver()._covering(reader, 1)
     assert found is not None
@@ -221,11 +223,11 @@ def test_what_is_kept_between_questions_changes_no_answer(seed: int) -> None:
                 payload = Checkpoint(height=vouched.height, block_hash=vouched.hash)
                 said.append(builder.statement(ADMIN, payload, parent=parent))
             parent = builder.mine(said, parent=parent, time_ms=parent.header.time_ms + 10_000 + number)
-            registered.chain.accept_block(parent, now_ms=NOW_MS)
+            accept_block(registered.chain, parent, now_ms=NOW_MS)
         assert registered.chain.tree.tip.hash == builder.tip.hash
         with registered.chain.snapshot() as reader:
-            data = prover.prove(reader, place)
-            assert data == LinkProver().prove(reader, place)
+            data = linked_proof(prover, reader, place)
+            assert data == linked_proof(LinkProver(), reader, place)
         anchors.add(Evidence.decode(data).anchor.height)
     assert len(anchors) > 3
 

@@ -7,6 +7,7 @@ from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence_collector import EvidenceUnavailable, build_evidence
 from facechain.node.proofs.proof_file_builder import ProofFiles
 from support.chain import SUBMITTER, make_genesis
+from support.linked_proofs import linked_proof
 from support.registry import Registered, make_png, register
 
 FILES = [make_png(number) for number in range(5)]
@@ -19,7 +20,7 @@ def check_all(registered: Registered, files: ProofFiles) -> None:
         for record in (*range(len(FILES)), *range(len(FILES))):
             place = RecordPlace(first.height, first.statement, record)
             assert files.prove(chain, place, linked=False) == build_evidence(chain, place)
-            assert files.prove(chain, place, linked=True) == LinkProver().prove(chain, place)
+            assert files.prove(chain, place, linked=True) == linked_proof(LinkProver(), chain, place)
 
 
 def registered_pixels(registered: Registered, record: int) -> bytes:

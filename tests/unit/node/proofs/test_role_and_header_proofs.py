@@ -18,6 +18,7 @@ from facechain.node.store.schema import Table
 from support.chain import ADMIN, STRANGER, ChainBuilder, make_genesis
 from support.light import NEWCOMER, ROTATED, active_blocks, authority_chain, proven
 from support.statements import grant, revoke
+from support.whole_steps import accept_block
 
 NOW_MS = 10**14
 
@@ -31,7 +32,7 @@ def builder() -> ChainBuilder:
 def chain(builder: ChainBuilder) -> ActiveChain:
     state = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in active_blocks(builder):
-        state.accept_block(block, now_ms=NOW_MS)
+        accept_block(state, block, now_ms=NOW_MS)
     assert state.tree.tip.hash == builder.tip.hash
     return state
 
@@ -97,7 +98,7 @@ def test_marks_on_the_way_change_no_answer(seed: int) -> None:
             role = (grant, revoke)[number % 2](Role.PRODUCER, NEWCOMER)
             said = [builder.statement(ADMIN, role, parent=parent)] if rng.random() < 0.3 else []
             parent = builder.mine(said, parent=parent, time_ms=parent.header.time_ms + 10_000 + number)
-            chain.accept_block(parent, now_ms=NOW_MS)
+            accept_block(chain, parent, now_ms=NOW_MS)
         assert chain.tree.tip.hash == builder.tip.hash
         for _ in range(3):
             first, count = rng.randint(1, builder.height), rng.randint(1, 12)
@@ -117,7 +118,7 @@ def test_old_headers_are_proven_without_all_the_way_back() -> None:
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     blocks = builder.mine_many(60)
     for block in blocks:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     prover = HeaderProver(mark_blocks=10)
     with chain.snapshot() as reader:
         first = prover.prove(reader, 1, 8)
@@ -142,7 +143,7 @@ def test_what_was_pruned_or_damaged_is_said(builder: ChainBuilder) -> None:
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     blocks = active_blocks(builder)
     for block in blocks:
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     chain.store.transact(lambda writer: writer.delete(Table.UNDO, blocks[4].hash))
     assert len(ask(chain, 6, 100)) == len(blocks) - 5
     with pytest.raises(EvidenceUnavailable, match="undo data of block 5"):

@@ -16,6 +16,7 @@ from facechain.node.sync.equivocation import (
 from facechain.node.wire import messages as wire
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, make_stage, seed
 from support.gossip import Gossip
+from support.whole_steps import add_header
 
 NOW_MS = 5_000
 OTHER = LedgerKey.from_seed(seed("another producer"))
@@ -43,7 +44,7 @@ def twins(builder: ChainBuilder, parent: Block | None = None) -> tuple[Block, Bl
 
 
 def header(found: Equivocations, builder: ChainBuilder, block: Block) -> Equivocation | None:
-    return found.on_header(builder.tree.add_header(block.sealed), NOW_MS)
+    return found.on_header(add_header(builder.tree, block.sealed), NOW_MS)
 
 
 def test_two_blocks_of_one_key_on_one_parent_count_once(builder: ChainBuilder) -> None:

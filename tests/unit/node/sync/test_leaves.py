@@ -15,6 +15,7 @@ from facechain.node.wire import messages as wire
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, Gossip
 from support.peer import announcement
+from support.whole_steps import accept_block
 
 FIRST, SECOND = 1, 2
 
@@ -123,14 +124,14 @@ def test_leaves_are_served_of_bodies_that_are_here() -> None:
     question = wire.GetLeaves(block_hash=node.block.hash)
     denied = wire.NotFound(missing=wire.Missing.LEAVES, hashes=(node.block.hash,))
     assert node.sync.on_get_leaves(FIRST, question) == [Send(FIRST, denied)]
-    node.chain.accept_block(node.block, now_ms=FAR_FUTURE_MS)
+    accept_block(node.chain, node.block, now_ms=FAR_FUTURE_MS)
     assert node.sync.on_get_leaves(FIRST, question) == [Send(FIRST, node.leaves())]
 
 
 def test_a_branch_with_no_more_work_than_the_tip_is_not_asked_for() -> None:
     node = Receiver(here=8)
     rival = node.builder.forge(parent=node.builder.genesis_block, time_ms=node.block.header.time_ms + 1)
-    node.chain.accept_block(node.block, now_ms=FAR_FUTURE_MS)
+    accept_block(node.chain, node.block, now_ms=FAR_FUTURE_MS)
     message = replace(announcement(rival), byte_count=77)
     assert node.sync.on_announce_block(FIRST, message, now=0.0, now_ms=FAR_FUTURE_MS) == []
 

@@ -28,6 +28,7 @@ from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from support.chain import EASY_BITS, PRODUCER, ChainBuilder, make_genesis, seed, solve
 from support.gossip import FAR_FUTURE_MS, Gossip
+from support.whole_steps import accept_block, add_header, take_headers
 
 LIMITS = PresyncLimits(period=4, held_back=64, bits=1_000)
 MESSAGE = 20
@@ -59,7 +60,7 @@ def line(genesis: Genesis, root: SealedHeader, count: int, *, late_ms: int = 0) 
             nonce=0,
         )
         made.append(seal_header(PRODUCER, genesis.network_id, solve(header)))
-        parent = tree.add_header(made[-1])
+        parent = add_header(tree, made[-1])
     return made
 
 
@@ -269,13 +270,13 @@ def test_a_flood_of_headers_of_little_work_leaves_nothing_in_the_tree(
     headers = line(builder.genesis, builder.genesis_block.sealed, 200)
     sync = make_sync(builder, 2**200)
     for start in range(0, 200, MESSAGE):
-        sync.on_headers(1, headers[start : start + MESSAGE], now=0.0, now_ms=FAR_FUTURE_MS)
+        take_headers(sync, 1, headers[start : start + MESSAGE], now=0.0, now_ms=FAR_FUTURE_MS)
         assert len(known(sync)) == 1
     presync = sync._peers[1].presync
     assert presync is not None
     assert sync.behind().checked_height == 200
     assert presync.kept[0] <= context_headers(builder.params)
-    sync.on_headers(1, [], now=0.0, now_ms=FAR_FUTURE_MS)
+    take_headers(sync, 1, [], now=0.0, now_ms=FAR_FUTURE_MS)
     assert sync._peers[1].presync is None
     assert len(known(sync)) == 1
 
@@ -283,7 +284,7 @@ def test_a_flood_of_headers_of_little_work_leaves_nothing_in_the_tree(
 def test_short_branches_of_little_work_are_passed_over(builder: ChainBuilder) -> None:
     headers = line(builder.genesis, builder.genesis_block.sealed, 10)
     sync = make_sync(builder, 2**200)
-    assert sync.on_headers(1, headers, now=0.0, now_ms=FAR_FUTURE_MS) == []
+    assert take_headers(sync, 1, headers, now=0.0, now_ms=FAR_FUTURE_MS) == []
     news = wire.AnnounceBlock(sealed_header=headers[0].encode(), byte_count=0, leaves=())
     assert sync.on_announce_block(1, news, now=0.0, now_ms=FAR_FUTURE_MS) == []
     assert len(known(sync)) == 1
@@ -296,12 +297,12 @@ def test_branches_near_the_tip_are_stored_and_old_ones_are_not() -> None:
     chain = sync._chain
     assert isinstance(chain, ActiveChain)
     for block in blocks:
-        chain.accept_block(block, now_ms=FAR_FUTURE_MS)
+        accept_block(chain, block, now_ms=FAR_FUTURE_MS)
     sync.headers._limits = SyncLimits(margin_blocks=10)
     last = blocks[-1]
     for fork, stored in ((5, False), (17, False), (18, True), (28, True)):
         side = builder.forge(parent=blocks[fork], time_ms=blocks[fork + 1].header.time_ms + 1)
-        sync.on_headers(1, [side.sealed], now=0.0, now_ms=FAR_FUTURE_MS)
+        take_headers(sync, 1, [side.sealed], now=0.0, now_ms=FAR_FUTURE_MS)
         assert (side.hash in known(sync)) == stored, fork
     assert chain.tree.tip.hash == last.hash
 
@@ -333,10 +334,10 @@ def test_a_peer_that_shows_another_chain_the_second_time_is_dropped(
     shown, other = (line(builder.genesis, root, 120, late_ms=late) for late in (0, 1))
     sync = make_sync(builder, work_of(builder.genesis, root, shown[:110]))
     for start in range(0, 120, MESSAGE):
-        sync.on_headers(1, shown[start : start + MESSAGE], now=0.0, now_ms=FAR_FUTURE_MS)
+        take_headers(sync, 1, shown[start : start + MESSAGE], now=0.0, now_ms=FAR_FUTURE_MS)
     reasons = []
     for start in range(0, 120, MESSAGE):
-        actions = sync.on_headers(1, other[start : start + MESSAGE], now=0.0, now_ms=FAR_FUTURE_MS)
+        actions = take_headers(sync, 1, other[start : start + MESSAGE], now=0.0, now_ms=FAR_FUTURE_MS)
         reasons += [action.reason for action in actions if hasattr(action, "reason")]
         if reasons:
             break

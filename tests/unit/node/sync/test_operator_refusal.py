@@ -12,6 +12,7 @@ from facechain.node.wire import messages as wire
 from support.chain import ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, Gossip, chain_with
 from support.stored_chain import busy_block, fill_store
+from support.whole_steps import accept_block, take_headers
 
 
 class Restarted(Gossip):
@@ -55,7 +56,7 @@ def test_no_message_about_the_refused_block_or_a_descendant_is_punished():
     net = after_refusal(builder, blocks, 1)
     node, times = net.nodes[0], {"now": net.now, "now_ms": net.now_ms}
     for first, block in enumerate(blocks):
-        net.perform(node, node.sync.on_headers(1, [item.sealed for item in blocks[first:]], **times))
+        net.perform(node, take_headers(node.sync, 1, [item.sealed for item in blocks[first:]], **times))
         for leaves in ((), block.body.leaves()):
             size, header = block.body.byte_count(), block.sealed.encode()
             message = wire.AnnounceBlock(sealed_header=header, byte_count=size, leaves=leaves)
@@ -70,10 +71,10 @@ def test_no_message_about_the_refused_block_or_a_descendant_is_punished():
 def test_a_block_that_broke_a_rule_is_still_punished_after_a_restart():
     builder = ChainBuilder(make_genesis())
     chain, forged = chain_with(builder.genesis, ()), builder.forge(state_root=bytes(32))
-    assert chain.accept_block(forged, now_ms=FAR_FUTURE_MS).refused
+    assert accept_block(chain, forged, now_ms=FAR_FUTURE_MS).refused
     net = Restarted(builder.genesis, chain.store, ())
     node = net.nodes[0]
-    net.perform(node, node.sync.on_headers(1, [forged.sealed], now=net.now, now_ms=net.now_ms))
+    net.perform(node, take_headers(node.sync, 1, [forged.sealed], now=net.now, now_ms=net.now_ms))
     assert node.punished == [(1, "bad-prevblk")]
 
 

@@ -8,6 +8,7 @@ from facechain.node.sync.actions import Action, DropPeer, Punish, Send
 from facechain.node.sync.statement_relay import Relay, RelayLimits
 from facechain.node.wire import messages as wire
 from support.chain import SUBMITTER, ChainBuilder
+from support.dispatch import take_statements
 from support.gossip import Gossip
 
 
@@ -86,7 +87,7 @@ def test_an_answer_that_holds_only_a_part_is_followed_by_a_request_for_the_rest(
     relay = Relay(nothing)
     relay.on_connected(1, ())
     relay.on_inventory(1, wire.Inventory(leaves=tuple(item.leaf for item in statements)), 0.0)
-    actions, taken = relay.on_statements(1, [item.encode() for item in statements[:3]], 1.0)
+    actions, taken = take_statements(relay, 1, [item.encode() for item in statements[:3]], 1.0)
     assert taken == statements[:3]
     assert actions[-1] == Send(1, wire.GetStatements(leaves=(statements[3].leaf,)))
 
@@ -94,7 +95,7 @@ def test_an_answer_that_holds_only_a_part_is_followed_by_a_request_for_the_rest(
 def test_garbage_for_a_statement_is_punished() -> None:
     relay = Relay(nothing)
     relay.on_connected(1, ())
-    actions, _ = relay.on_statements(1, [b"\x93\x00\x00\x00"], 0.0)
+    actions, _ = take_statements(relay, 1, [b"\x93\x00\x00\x00"], 0.0)
     assert [type(action) for action in actions] == [Punish]
 
 
@@ -132,7 +133,7 @@ def test_what_is_offered_beyond_a_peers_share_is_asked_for_later() -> None:
         group = requests.pop(0)[1] if requests else ()
         answer = [item for item in statements if item.leaf in group]
         pool.update({item.leaf: item for item in answer})
-        actions, _ = relay.on_statements(1, [item.encode() for item in answer], float(round_number))
+        actions, _ = take_statements(relay, 1, [item.encode() for item in answer], float(round_number))
         relay.on_checked(answer)
         requests += asked(actions)
         wanted += [leaf for _, group in asked(actions) for leaf in group]
@@ -145,7 +146,7 @@ def test_a_statement_that_is_being_checked_is_not_asked_for_again() -> None:
     for peer in (1, 2):
         relay.on_connected(peer, ())
     relay.on_inventory(1, inventory([statement]), 0.0)
-    relay.on_statements(1, [statement.encode()], 0.0)
+    take_statements(relay, 1, [statement.encode()], 0.0)
     assert relay.on_inventory(2, inventory([statement]), 0.0) == []
     relay.on_checked([statement])
     assert asked(relay.on_inventory(2, inventory([statement]), 0.0)) == [(2, (statement.leaf,))]
@@ -159,7 +160,7 @@ def test_a_statement_with_another_payload_is_punished_and_asked_of_another_peer(
     for peer in (1, 2):
         relay.on_connected(peer, ())
         relay.on_inventory(peer, inventory([good]), 0.0)
-    actions, taken = relay.on_statements(1, [bad.encode()], 0.0)
+    actions, taken = take_statements(relay, 1, [bad.encode()], 0.0)
     assert [type(action) for action in actions] == [Punish]
     assert not taken
     assert asked(relay.on_disconnected(1, 0.0)) == [(2, (good.leaf,))]
@@ -173,7 +174,7 @@ def test_a_slow_peer_that_answers_in_parts_is_given_time_for_each() -> None:
     for number in range(5):
         now = 8.0 * (number + 1)
         assert relay.on_tick(now) == []
-        actions, _ = relay.on_statements(1, [statements[number].encode()], now)
+        actions, _ = take_statements(relay, 1, [statements[number].encode()], now)
         assert asked(actions) == [(1, tuple(item.leaf for item in statements[number + 1 :]))]
 
 
@@ -192,7 +193,7 @@ def test_an_answer_to_somebody_elses_question_closes_no_request() -> None:
     relay = Relay(nothing)
     relay.on_connected(1, ())
     relay.on_inventory(1, inventory(statements[:2]), 0.0)
-    actions, taken = relay.on_statements(1, [statements[2].encode()], 1.0)
+    actions, taken = take_statements(relay, 1, [statements[2].encode()], 1.0)
     assert actions == []
     assert taken == statements[2:]
 
@@ -248,7 +249,7 @@ def test_no_more_is_asked_for_than_there_is_room() -> None:
     assert relay.on_inventory(1, offer, 0.0) == [Send(1, wire.GetStatements(leaves=tuple(leaves[:3])))]
     assert relay.on_inventory(2, offer, 0.0) == []
     came = [statement.encode() for statement in statements[:3]]
-    relay.on_statements(1, came, 1.0)
+    take_statements(relay, 1, came, 1.0)
     assert relay.on_tick(1.0) == []
     pool.update({statement.leaf: statement for statement in statements[:3]})
     relay.on_checked(statements[:3])

@@ -17,6 +17,7 @@ from facechain.node.wire import messages as wire
 from support.chain import PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import Gossip
 from support.strangers import strangers_line
+from support.whole_steps import accept_block, take_headers
 
 NOW_MS = 2 * make_genesis().time_ms
 
@@ -38,7 +39,7 @@ def make_sync(builder: ChainBuilder, limits: SyncLimits = DEFAULT_LIMITS, peers:
 
 
 def show(sync: Synchronizer, peer: int, blocks: list[Block], now: float = 0.0) -> list[Action]:
-    return sync.on_headers(peer, [block.sealed for block in blocks], now=now, now_ms=NOW_MS)
+    return take_headers(sync, peer, [block.sealed for block in blocks], now=now, now_ms=NOW_MS)
 
 
 def announce(block: Block) -> wire.AnnounceBlock:
@@ -111,7 +112,7 @@ def test_a_height_that_is_only_claimed_does_not_count(builder: ChainBuilder) -> 
     sync = make_sync(builder)
     lie = wire.Status(tip_hash=bytes(32), height=10**9, chainwork=b"\xff" * 32, pruned_below=0)
     sync.on_status(1, lie, 0.0)
-    assert sync.best_known_height() == 0
+    assert sync.behind().height == 0
 
 
 def test_chains_below_the_minimum_of_work_are_not_downloaded(builder: ChainBuilder) -> None:
@@ -357,7 +358,7 @@ def test_who_passed_on_a_block_that_is_refused_hears_of_the_next_one(builder: Ch
     sync.on_connected(1, 0.0)
     refused, valid = builder.forge(notes(builder, 1)), builder.forge(time_ms=NOW_MS // 2 + 20_000)
     sync.on_announce_block(1, announce(refused), now=0.0, now_ms=NOW_MS)
-    chain.accept_block(valid, now_ms=NOW_MS)
+    accept_block(chain, valid, now_ms=NOW_MS)
     assert not sync.announce(valid), "a peer with as much work was told of a block that it would not follow"
     chain.tree.mark_invalid(chain.tree.nodes[refused.hash])
     assert sent(sync.announce(valid), wire.AnnounceBlock) == [(1, announce(valid))]
@@ -403,7 +404,7 @@ def test_headers_are_served_in_one_read_of_the_store(builder: ChainBuilder) -> N
         MemoryStore.open(on_operation=lambda item: reads.append(item.value)), builder.genesis
     )
     for block in builder.mine_many(50):
-        chain.accept_block(block, now_ms=NOW_MS)
+        accept_block(chain, block, now_ms=NOW_MS)
     sync = Synchronizer(chain, lambda _leaf: None)
     sync.on_connected(1, 0.0)
     reads.clear()

@@ -13,6 +13,7 @@ from facechain.node.wire import messages as wire
 from support.chain import ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, Gossip, SimulatedNode
 from support.strangers import strangers_line
+from support.whole_steps import accept_block, take_headers
 
 
 @pytest.fixture
@@ -23,7 +24,7 @@ def builder() -> ChainBuilder:
 def make_sync(builder: ChainBuilder, blocks: list[Block], peers: int = 1) -> Synchronizer:
     chain = ActiveChain.open(MemoryStore.open(), builder.genesis)
     for block in blocks:
-        chain.accept_block(block, now_ms=FAR_FUTURE_MS)
+        accept_block(chain, block, now_ms=FAR_FUTURE_MS)
     sync = Synchronizer(chain, lambda _leaf: None, SyncLimits(body_timeout=5.0))
     for peer in range(1, peers + 1):
         sync.on_connected(peer, 0.0)
@@ -31,7 +32,7 @@ def make_sync(builder: ChainBuilder, blocks: list[Block], peers: int = 1) -> Syn
 
 
 def show(sync: Synchronizer, peer: int, blocks: list[Block]) -> None:
-    sync.on_headers(peer, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS)
+    take_headers(sync, peer, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS)
 
 
 def test_what_is_missing_is_counted_in_bodies(builder: ChainBuilder) -> None:
@@ -56,23 +57,23 @@ def test_a_claim_a_withheld_chain_and_a_flood_are_not_believed(
     sync = make_sync(builder, blocks[:6], peers=3)
     claim = wire.Status(tip_hash=bytes(32), height=10**9, chainwork=b"\xff" * 32, pruned_below=0)
     sync.on_status(1, claim, 0.0)
-    assert sync.best_known_height() == 6
+    assert sync.behind().height == 6
     assert not sync.is_behind()
     side = [builder.mine(parent=blocks[0], time_ms=blocks[1].header.time_ms + 1)]
     side += builder.mine_many(3, parent=side[0])
     show(sync, 2, side)
-    assert sync.best_known_height() == 6
+    assert sync.behind().height == 6
     show(sync, 3, blocks[6:])
-    assert sync.best_known_height() == 10
+    assert sync.behind().height == 10
     sync.on_not_found(3, wire.NotFound(missing=wire.Missing.BODY, hashes=(blocks[6].hash,)), 0.0)
-    assert sync.best_known_height() == 6, "its headers are shown, its bodies cannot be had"
+    assert sync.behind().height == 6, "its headers are shown, its bodies cannot be had"
 
 
 def test_a_stranger_s_chain_does_not_count(builder: ChainBuilder) -> None:
     blocks = builder.mine_notes(4)
     sync = make_sync(builder, blocks)
     show(sync, 1, strangers_line(builder, blocks[2], 30))
-    assert (sync.best_known_height(), sync.is_behind(), sync.behind().progress) == (4, False, 1.0)
+    assert (sync.behind().height, sync.is_behind(), sync.behind().progress) == (4, False, 1.0)
 
 
 def test_a_longer_chain_that_nobody_delivers_steps_back_behind_one_that_comes(builder: ChainBuilder) -> None:
@@ -83,7 +84,7 @@ def test_a_longer_chain_that_nobody_delivers_steps_back_behind_one_that_comes(bu
     sync = make_sync(builder, [], peers=2)
     show(sync, 1, withheld)
     show(sync, 2, honest)
-    assert sync.best_known_height() == 21
+    assert sync.behind().height == 21
     sync.on_tick(5.0)
     chunk = wire.BodyChunk(
         block_hash=honest[0].hash,
@@ -95,7 +96,7 @@ def test_a_longer_chain_that_nobody_delivers_steps_back_behind_one_that_comes(bu
     asked = sync._asked.get(honest[0].hash)
     assert asked == 2
     sync.on_body_chunk(2, chunk, 6.0)
-    assert sync.best_known_height() == 8
+    assert sync.behind().height == 8
 
 
 def test_the_rate_is_that_of_the_window_or_of_the_time_since_the_start() -> None:

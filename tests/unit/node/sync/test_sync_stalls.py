@@ -15,6 +15,7 @@ from facechain.node.sync.synchronizer import Synchronizer, SyncLimits
 from facechain.node.wire import messages as wire
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, Gossip
+from support.whole_steps import accept_block, take_headers
 
 
 @pytest.fixture
@@ -47,7 +48,7 @@ class Download:
             self.sync.on_connected(peer, 0.0)
         for peer in range(1, peers + 1):
             headers = [block.sealed for block in blocks]
-            self.take(self.sync.on_headers(peer, headers, now=0.0, now_ms=FAR_FUTURE_MS))
+            self.take(take_headers(self.sync, peer, headers, now=0.0, now_ms=FAR_FUTURE_MS))
 
     def take(self, actions: list[Action]) -> None:
         for action in actions:
@@ -63,7 +64,7 @@ class Download:
                     self.owed = [item for item in self.owed if item[0] != action.peer]
                     self.take(self.sync.on_disconnected(action.peer, self.now))
                 case BlockReady():
-                    self.chain.accept_block(action.block, now_ms=FAR_FUTURE_MS)
+                    accept_block(self.chain, action.block, now_ms=FAR_FUTURE_MS)
                     self.take(self.sync.on_tip_changed(self.now))
 
     def tick(self, seconds: float) -> None:
@@ -244,7 +245,7 @@ def test_bodies_that_a_peer_lacks_do_not_pile_up(builder: ChainBuilder) -> None:
         download.take(sync.on_not_found(1, reply, 0.0))
         assert len(sync._assemblies) <= 3
     sync.on_connected(2, 0.0)
-    download.take(sync.on_headers(2, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS))
+    download.take(take_headers(sync, 2, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS))
     while download.answer(2):
         pass
     assert download.chain.tree.tip.hash == blocks[-1].hash

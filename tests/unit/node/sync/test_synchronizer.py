@@ -10,6 +10,7 @@ from facechain.node.sync.synchronizer import DEFAULT_LIMITS, SyncLimits
 from facechain.node.wire import messages as wire
 from support.chain import PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import Gossip
+from support.whole_steps import take_headers
 
 
 @pytest.fixture
@@ -227,7 +228,7 @@ def test_a_gap_between_headers_is_punished(builder: ChainBuilder) -> None:
     receiver = net.nodes[1]
     net.perform(
         receiver,
-        receiver.sync.on_headers(0, [blocks[0].sealed, blocks[2].sealed], now=net.now, now_ms=net.now_ms),
+        take_headers(receiver.sync, 0, [blocks[0].sealed, blocks[2].sealed], now=net.now, now_ms=net.now_ms),
     )
     assert receiver.punished == [(0, "bad-prevblk")]
 
@@ -296,8 +297,8 @@ def test_status_tells_how_far_behind_a_node_is(builder: ChainBuilder) -> None:
     net = Gossip(builder.genesis, 2)
     net.give(0, *blocks)
     net.connect(1, 0)
-    assert net.nodes[1].sync.best_known_height() == 0
+    assert net.nodes[1].sync.behind().height == 0
     net.run()
-    assert net.nodes[1].sync.best_known_height() == 4
+    assert net.nodes[1].sync.behind().height == 4
     assert not net.nodes[1].sync.is_behind()
     assert PRODUCER.public == blocks[-1].header.producer

@@ -9,6 +9,7 @@ from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.store.memory import MemoryStore
 from support.chain import ChainBuilder, make_genesis
+from support.whole_steps import accept_block
 
 
 async def test_the_first_look_after_a_block_does_not_hold_up_the_loop(
@@ -25,7 +26,7 @@ async def test_the_first_look_after_a_block_does_not_hold_up_the_loop(
 
     try:
         assert [await reader.quick_view(where) for _ in range(3)] == [(0, False), (0, True), (0, True)]
-        chain.accept_block(builder.mine(), now_ms=2 * builder.genesis.time_ms)
+        accept_block(chain, builder.mine(), now_ms=2 * builder.genesis.time_ms)
         assert [await reader.quick_view(where) for _ in range(2)] == [(1, False), (1, True)]
     finally:
         reader.close()

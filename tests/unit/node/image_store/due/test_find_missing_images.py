@@ -17,6 +17,7 @@ from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS
+from support.whole_steps import accept_block
 
 
 class Place:
@@ -35,7 +36,7 @@ class Place:
 
     def mine(self, *statements, **where):
         block = self.builder.mine(statements, **where)
-        self.chain.accept_block(block, now_ms=FAR_FUTURE_MS)
+        accept_block(self.chain, block, now_ms=FAR_FUTURE_MS)
         return block
 
     def fetch(self, *files, time_s=1):
@@ -103,7 +104,7 @@ def test_after_a_reorganisation_only_images_that_are_registered_or_wait_stay(pla
     place.fetch(*lost, *kept, *waiting)
     fork = place.builder.genesis_block
     side = place.builder.mine([back], parent=fork)
-    place.chain.accept_block(side, now_ms=FAR_FUTURE_MS)
+    accept_block(place.chain, side, now_ms=FAR_FUTURE_MS)
     place.mine(parent=side)
     place.missing.forget([left], [waits])
     assert [name in place.folders for name in (*lost, *kept, *waiting)] == [False, True, True]

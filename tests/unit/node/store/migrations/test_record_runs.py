@@ -26,6 +26,7 @@ from facechain.node.store.record_runs.run_directory_and_merges import DirectoryR
 from facechain.node.store.schema import BUCKETS, SCHEMA_KEY, Table
 from support.schema_1 import put_back, unpack_stored
 from support.stored_chain import NOW_MS, busy_block, fill_store, stored_rows
+from support.whole_steps import accept_block
 
 Rows = dict[str, dict[bytes, bytes]]
 NEW = (Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
@@ -221,7 +222,7 @@ def test_a_migrated_store_is_the_store_that_a_new_node_writes(tmp_path: Path, ke
     assert verify_store(folder, Level.INDEXES).height == 8
     with LmdbStore.open(folder) as store:
         chain = ActiveChain.open(store, stored.builder.genesis)
-        chain.accept_block(busy_block(stored.builder, "after"), now_ms=NOW_MS)
+        accept_block(chain, busy_block(stored.builder, "after"), now_ms=NOW_MS)
         assert chain.tree.tip.height == 9
     assert verify_store(folder, Level.INDEXES).height == 9
 
