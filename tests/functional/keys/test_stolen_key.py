@@ -115,7 +115,7 @@ def test_revocation_follows_a_rotation_in_the_mempool(start, version):
     assert not net.get(f"accounts/{NEW.public.hex()}")["roles"]
 
 
-@pytest.mark.parametrize("version, unseen, advice", [(1, False, "version 1"), (3, True, "honest producer")])
+@pytest.mark.parametrize("version, unseen, advice", [(1, False, "version 1"), (3, True, "honest miner")])
 def test_revocation_fails_while_the_thief_is_a_key_ahead(start, monkeypatch, version, unseen, advice):
     monkeypatch.setattr(revoking, "ROUNDS_MAX", 2)
     net = start(version=version)
