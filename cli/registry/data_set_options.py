@@ -33,7 +33,7 @@ def expected_batch(batch: str | None, network: str | None) -> ExpectedBatch | No
     """Return the batch that the data set is expected to be, or None if no option names one.
 
     If `--batch` names the batch, a mismatch fails the check. Without that option, the batch comes from a link
-    in `--trust-network`, and a mismatch is only reported.
+    in `--trust-network`, and a mismatch fails only if the data set claims to be the link's.
     """
     from facechain.client.auditing.data_set.expected_batch import ExpectedBatch
     from facechain.client.base.links import read_link

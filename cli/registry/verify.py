@@ -1,4 +1,4 @@
-"""`facechain verify` checks a proof file or a signed detection result offline, without contacting a node."""
+"""`facechain verify` checks a proof file or a signed detection result offline."""
 
 from collections.abc import Callable
 from functools import partial
@@ -148,7 +148,8 @@ def verify(
     the image file.
 
     A DATA_SET is checked against its batches' proofs, as in `audit`. Images are regenerated only for a DATA_SET. A
-    folder from `fetch` already contains its proof, which also works for copies of its images.
+    folder from `fetch` already contains its proof, which also works for copies of its images. If it is another batch
+    than the link in --network names, that link's node is asked for the title, but need not answer.
 
     ROLE_PROOF is a file from `facechain role prove`.
 

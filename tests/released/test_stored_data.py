@@ -1,6 +1,7 @@
 """What each release stored still opens, and commands and routes answer about it as recorded."""
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,8 @@ from released.records import RELEASES, read_record
 from support.warm_start import warm_facechain
 
 RECORDED = {"verdict": "verified", "claims": [{"height": 4}]}
+OFFLINE = {"no_proxy": "*", "RES_OPTIONS": "attempts:0", "SYSTEMD_NSS_RESOLVE_NETWORK": "0"}
+"""Recorded links name the host node.example, which `verify` may ask. With these, no proxy or name server hears of it."""
 
 
 @pytest.mark.timeout(900)
@@ -20,6 +23,7 @@ def test_every_recorded_answer_is_given(environment: Path, release: str) -> None
     program = warm_facechain() if environment == Path(sys.prefix) else environment / "bin" / "facechain"
     done = subprocess.run(
         [sys.executable, check.__file__, RELEASES[release], program],
+        env=os.environ | OFFLINE,
         capture_output=True,
         text=True,
         check=False,

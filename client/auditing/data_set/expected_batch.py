@@ -103,13 +103,17 @@ class ExpectedBatch:
         download = Step("download the linked batch with ", _FETCH)
         if self.is_required:
             raise CheckFailedError(text, advice=download)
-        if claim := self._claim(path, batch):
+        try:
+            claim = self._claim(path, batch)
+        except ClientError:  # `verify` must work offline
+            return f"{text}. The link's node did not answer, so their titles were not compared"
+        if claim:
             other = f"if you do mean another batch, pass --trust-network {(self.link.network or b'').hex() or 'ID'}"
             raise CheckFailedError(f"{text}, and {claim}", advice=Plan(download, other))
         return text
 
     def _claim(self, path: Path, batch: RegisteredBatch) -> str | None:
-        """Return how another batch could be taken for the link's, if it could."""
+        """Return how another batch could be taken for the link's, if it could. Only the title needs the link's node."""
         if predecessor_in(batch.details) == self.link.batch:
             return "it claims to replace the linked one"
         for name in (REGISTRATION_FILE, OWN_REGISTRATION):
@@ -118,11 +122,8 @@ class ExpectedBatch:
                     return f"its {name} names the linked one"
         if (title := title_in(batch.details)) is None:
             return None
-        try:
-            with ThreadPoolExecutor(1) as thread:  # the caller's event loop may be running
-                linked = thread.submit(lambda: asyncio.run(self._title())).result()
-        except ClientError:  # `verify` must work offline
-            return None
+        with ThreadPoolExecutor(1) as thread:  # the caller's event loop may be running
+            linked = thread.submit(lambda: asyncio.run(self._title())).result()
         return (
             "it has the linked one's title"
             if (linked or "").casefold().split() == title.casefold().split()

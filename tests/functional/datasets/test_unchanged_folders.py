@@ -71,9 +71,13 @@ def test_a_batch_with_the_linked_ones_title_does_not_pass_for_it(
     ours = publish(capsys, "titled", {"1.png": image(5)}, "--key", "sam", "--title", "Our faces")
     other = publish(capsys, "other", {"1.png": image(6)}, "--key", "sam", "--title", title)
     output(capsys, "fetch", other, "--out", "copy")
-    assert "not the linked batch" in said(capsys, "verify", "copy", "--trust-network", ours, code=code)
-    offline = said(capsys, "verify", "copy", "--trust-network", ours.replace(image_node.url, silent), code=2)
-    said(capsys, "verify", "copy", *offline.split()[-2:])
+    online = said(capsys, "verify", "copy", "--trust-network", ours, code=code)
+    assert "not the linked batch" in online
+    if code:
+        said(capsys, "verify", "copy", *online.split()[-2:])
+    offline = said(capsys, "verify", "copy", "--trust-network", ours.replace(image_node.url, silent))
+    assert "not the linked batch" in offline
+    assert "titles were not compared" in offline
 
 
 def test_batch_alone_is_a_trust_anchor_but_gives_way_to_a_named_network(link, capsys):
