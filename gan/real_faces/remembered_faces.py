@@ -16,8 +16,10 @@ from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.layout import MANIFEST_FILE, files_in_manifest
+from facechain.media.formats.chunks import is_bare_webp
 from facechain.media.formats.identification import SUFFIXES
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.media.privacy.charts import hashes_of
 from facechain.media.privacy.image_index import KEY_BYTES, Fact, ImageIndex, rows_of
 from facechain.system.errors import ExplainedError
@@ -31,6 +33,8 @@ _MANIFEST_BYTES_MAX: Final = 2**28
 
 def says_generated(data: bytes) -> bool:
     """Return whether an image file says that it was generated or anonymised. A crop never does, even once it is marked."""
+    if is_bare_webp(data) or has_only_pixels(data):  # searching the pixels would slow down reading a data set
+        return False
     if b"FacechainOrigin" in data:
         return b"real-faces" not in data
     if not any(map(data.__contains__, _STATEMENTS)):

@@ -92,6 +92,12 @@ def webp_chunks(data: bytes, start: int = WEBP_START) -> Iterator[Chunk]:
         at = end
 
 
+def is_bare_webp(data: bytes) -> bool:
+    """Return whether a file is a WebP whose only chunk is its pixels, so that it has no metadata."""
+    is_simple = data.startswith((b"WEBPVP8 ", b"WEBPVP8L"), 8)
+    return is_simple and len(data) - int.from_bytes(data[16:20], "little") - WEBP_START - 8 in {0, 1}
+
+
 def jpeg_segments(data: bytes) -> Iterator[Chunk]:
     """Yield the segments of a JPEG's first image, up to and including its end marker.
 

@@ -18,11 +18,11 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.planning import draft_of
 from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.image_records import Records
-from facechain.gan.real_faces.datasets import open_dataset
-from facechain.gan.real_faces.remembered_faces import RealFaces, remember_faces
-from facechain.media.privacy.image_index import KEY_BYTES, Fact, ImageIndex, rows_of
+from facechain.gan.real_faces.datasets import open_dataset, remember_real
+from facechain.gan.real_faces.remembered_faces import RealFaces
+from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
 
-FACES, BATCH_IMAGES = 200_000, 10_000
+BATCH_IMAGES = 10_000
 
 
 def seconds(work):
@@ -32,16 +32,26 @@ def seconds(work):
 
 
 def training(data, index):
-    """Time the loader's own calls to `RealFaces`, and then add as many keys as `FACES` faces have."""
-    spent, take = [], RealFaces.take_image
-    RealFaces.take_image = lambda *given, **named: spent.append(seconds(lambda: take(*given, **named)))
-    reading = (seconds(lambda: open_dataset(data, resolution=32, as_real=True)) - sum(spent)) / len(spent)
-    hashing, keys = sum(spent) / len(spent), os.urandom(2 * KEY_BYTES * FACES)
-    writing = seconds(lambda: remember_faces(index, keys)) / FACES
-    print(
-        f"{len(spent):,} faces: reading {reading * 1e6:.0f} us, hashing {hashing * 1e6:.0f}, writing {writing * 1e6:.0f}"
-    )
-    print(f"share {(hashing + writing) / reading:.1%}, {index.path.stat().st_size / FACES:.0f} bytes a face")
+    """Time what `RealFaces` does while the data set is read, and then the writing of its keys."""
+    spent = []
+
+    def timed(method):
+        def call(*given, **named):
+            start = time.process_time()
+            result = method(*given, **named)
+            spent.append(time.process_time() - start)
+            return result
+
+        return call
+
+    RealFaces.take_image, RealFaces.keys = timed(RealFaces.take_image), timed(RealFaces.keys)
+    start = time.process_time()
+    faces = open_dataset(data, resolution=32, as_real=True)
+    reading, hashing = time.process_time() - start - sum(spent), sum(spent)
+    writing = seconds(lambda: remember_real(faces, index))
+    print(f"{len(faces):,} faces: reading {reading:.1f} s, hashing {hashing:.1f} s, writing {writing:.1f} s")
+    size = index.path.stat().st_size / len(faces)
+    print(f"share {(hashing + writing) / reading:.1%}, {size:.0f} bytes a face")
 
 
 def outbox_of(root, earlier):

@@ -87,3 +87,12 @@ def test_a_raw_profile_is_read_from_its_hex_digits():
     chunk = chunks.png_chunk(b"tEXt", b"Raw profile type xmp\0\nxmp\n       3\n6162\n63\n")
     (found,) = png_texts(with_chunks(chunk))
     assert (found.profile_type, decode_profile(found.value)) == ("xmp", b"abc")
+
+
+@pytest.mark.parametrize("lossless", [False, True])
+def test_a_webp_is_bare_only_if_nothing_stands_beside_its_pixels(lossless):
+    data = saved("WEBP", lossless=lossless)
+    assert chunks.is_bare_webp(data)
+    assert not chunks.is_bare_webp(saved("WEBP", lossless=lossless, xmp=b"odd"))
+    assert not chunks.is_bare_webp(chunks.webp_file([data[12:], chunks.webp_chunk(b"XMP ", b"")]))
+    assert not chunks.is_bare_webp(saved("PNG"))
