@@ -82,11 +82,10 @@ def select(
             on_progress=report,
         )
     result = {"out": str(out), "images": selected.count, "dropped": selected.dropped, "terms": selected.terms}
+    rows = [("kept", f"{selected.count:,}"), ("dropped", f"{selected.dropped:,}")]
     lines = [
         f"SELECTED: {counted(selected.count, 'image')} in the folder {out}, not submitted",
-        *facts(
-            [("kept", f"{selected.count:,}"), ("dropped", f"{selected.dropped:,}"), ("terms", selected.terms)]
-        ),
+        *facts([*rows, ("terms", selected.terms or "not stated")]),
     ]
     emit(result | {"original": selected.original}, as_json=as_json, lines=lines)
     _say_next_steps(selected)

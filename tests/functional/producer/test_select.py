@@ -299,6 +299,20 @@ def test_produce_restores_deleted_images_but_not_those_that_a_selection_left_out
     assert not Path("chosen/images/00000001.png").exists()
 
 
+@pytest.mark.parametrize("option", ["--mark", "--watermark"])
+def test_selection_of_marked_images_is_regenerated(capsys, option):
+    write_generator(Path("large.onnx"), side=256)
+    assert run(["certificate", "new", "Example"]) == 0
+    made = ("--generator", "large.onnx", "--count", "2", "--clusters", "1", "--out", "marked")
+    assert run(["produce", *made, option, "--no-submit"]) == 0
+    capsys.readouterr()
+    assert run(["select", "marked", "--drop", "0", "--out", "chosen"]) == 0
+    assert re.search(r"terms +not stated", capsys.readouterr().out)
+    publish(capsys, "chosen")
+    assert run(["audit", "got", "--regenerate", "--generator", "large.onnx"]) == 0
+    assert "Regenerated: " in capsys.readouterr().out
+
+
 def test_selecting_loads_no_pytorch():
     program = "import sys; from facechain.gan import select; select('batch', 'chosen'); sys.exit('torch' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
