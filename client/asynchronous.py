@@ -709,7 +709,7 @@ class AsyncNodeClient:
                 off the node until now, and you did not pass `yes`, or they have private content that `disclose` does
                 not name.
         """
-        from facechain.client.submitting.gate.first_upload import check_first_upload
+        from facechain.client.submitting.gate.checks import check_first_upload
         from facechain.client.submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()

@@ -55,7 +55,7 @@ def read_disclosures(given: Iterable[str] | str) -> frozenset[Disclosure]:
 class Refusal:
     """What one rule holds against some images."""
 
-    reason: str
+    reason: str = ""
     """A sentence that names the files."""
     kind: Disclosure | None = None
     """None if nothing can allow it."""
@@ -86,6 +86,7 @@ class PrivacyRefusedError(ReportedError):
     kinds: tuple[str, ...] = ()
     """The values for `disclose` with which the batch would pass. Empty if nothing can allow it."""
     _undone = "published"
+    _spell = staticmethod(in_python)
     _refusals: tuple[Refusal, ...] = ()
     _disclosed: tuple[str, ...] = ()
 
@@ -95,17 +96,12 @@ class PrivacyRefusedError(ReportedError):
     ) -> Self:
         """Combine the refusals of images whose author has `disclosed` other kinds. `kinds` default to their own."""
         refusals = [item for item in refusals if item.kind is None] or refusals
-        error = cls(
-            f"nothing was {cls._undone}, because {'; and '.join(item.reason for item in refusals if item.reason)}"
-        )
+        reasons = "; and ".join(item.reason for item in refusals if item.reason)
+        error = cls(f"nothing was {cls._undone}, because {reasons}")
         error.kinds = tuple(dict.fromkeys(map(str, kinds or filter(None, (item.kind for item in refusals)))))
         error._refusals, error._disclosed = tuple(refusals), tuple(disclosed)
         error.advice = error.ways_forward(cls._spell)
         return error
-
-    @staticmethod
-    def _spell(options: Options) -> str | None:
-        return in_python(options)
 
     def ways_forward(self, spell: Spelling, *, first: str | None = None) -> Plan:
         """Return the steps that the author can take, the safest first. `first` replaces the safer ones."""

@@ -243,7 +243,7 @@ def _pass_gate_early(
 
     `out` is None for a producer that keeps running.
     """
-    from facechain.client.submitting.gate.planned_batches import check_planned
+    from facechain.client.submitting.gate.checks import check_planned
     from facechain.consensus.statement import seed_commitment
     from facechain.gan.models.generators.lineage import is_private
     from facechain.gan.producing.planned_facts import planned_facts

@@ -172,7 +172,7 @@ def check_model(producer: Producer, target: SubmissionTarget, author: bytes) -> 
 
 def check_version(producer: Producer, target: SubmissionTarget, predecessor: bytes) -> None:
     """Refuse to generate a batch that could not replace `predecessor`."""
-    from facechain.client.submitting.gate.planned_batches import check_planned_version
+    from facechain.client.submitting.gate.withheld import check_planned_version
 
     check = partial(
         check_planned_version,

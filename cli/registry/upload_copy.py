@@ -9,7 +9,7 @@ from facechain.cli.common.questions import require_yes
 from facechain.cli.common.submit_image_batch import SubmissionTarget
 from facechain.cli.errors import ExitCode
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting.gate.first_upload import check_first_upload
+from facechain.client.submitting.gate.checks import check_first_upload
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.uploads.copy_upload import UploadedBatch, UploadedCopy, upload_copy
 from facechain.media.files.image_finder import join_names

@@ -30,7 +30,7 @@ from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnEr
 from facechain.client.submitting.gate.candidate import Candidate
 from facechain.client.submitting.gate.checks import Clearance, pass_gate, try_gate
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
-from facechain.client.submitting.gate.withheld_pixels import replace_more_public_drafts
+from facechain.client.submitting.gate.withheld import replace_more_public_drafts
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
 from facechain.client.submitting.outbox.store import BatchBusyError, drop_command

@@ -37,7 +37,7 @@ def planned_facts(producer: Producer, train_again: TrainAgain) -> Facts:
     found = dict(in_verdict(producer.verdict, _THIS, publishes_model=options.publish_model))
     details: dict[str, Refusal] = {}
     if Finding.UNFILTERED in found and options.public:
-        details[Finding.UNFILTERED] = next(_why_unfiltered(producer, train_again), Refusal(reason=""))
+        details[Finding.UNFILTERED] = next(_why_unfiltered(producer, train_again), Refusal())
     if Finding.UNRELIABLE in found:
         details[Finding.UNRELIABLE] = _how_to_compare(producer)
     if (
@@ -125,10 +125,8 @@ def _for_images(producer: Producer, lacking: Sequence[TrainedSet]) -> Iterator[R
                 options.reference and options.reference.resolve() == Path(place)
             ):
                 step = "filter them against their generator's training data"
-                yield Refusal(reason="", safer_step=step, change={"--reference": place})
-    yield Refusal(
-        reason="", safer_step="generate new faces with `produce --generator RUN`, which filters them"
-    )
+                yield Refusal(safer_step=step, change={"--reference": place})
+    yield Refusal(safer_step="generate new faces with `produce --generator RUN`, which filters them")
 
 
 def _how_to_compare(producer: Producer) -> Refusal:
@@ -145,10 +143,9 @@ def _how_to_compare(producer: Producer) -> Refusal:
         )
     if given is None or producer.source.trained_sets():
         return Refusal(
-            reason="",
             safer_step=Step(*steps, "compare with --recognizer, for which the framing does not matter"),
         )
     step = Step(
         *steps, "make the batch without a comparison, which facechain does not require for these faces"
     )
-    return Refusal(reason="", safer_step=step, change={"--reference": LEAVE_OUT})
+    return Refusal(safer_step=step, change={"--reference": LEAVE_OUT})

@@ -46,7 +46,6 @@ def check_default_data(options: BatchOptions, source: BatchSource) -> None:
     public = {"--publish-model": options.publish_model, "--publish-labels": options.publish_labels}
     private: Options = {"--private": None} if options.public else {}
     without = Refusal(
-        reason="",
         safer_step="or go on with --filter none, with which a public batch needs --disclose unfiltered",
         change={"--filter": "none", **private, **{name: LEAVE_OUT for name in public if public[name]}},
     )

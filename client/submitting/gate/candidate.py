@@ -4,12 +4,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
 from facechain.client.base.failures import Failure, failure_of
-from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
-from facechain.client.batch.batch_reader import read_produced_file
+from facechain.client.base.listing_responses import ImageStatus
+from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, NodeApi
+from facechain.client.batch.batch_reader import BatchFolder, read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
 from facechain.client.submitting.checks.erased_pixels import (
     ErasedFile,
@@ -18,7 +19,7 @@ from facechain.client.submitting.checks.erased_pixels import (
     unconfirmed_erasures,
 )
 from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
-from facechain.client.submitting.outbox.store import Outbox
+from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.image_records import Records
@@ -28,16 +29,10 @@ from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.disclosure import Disclosure
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
+from facechain.media.privacy.image_index import Known
 from facechain.media.privacy.rules import Finding
+from facechain.system.data_dir import DataDir
 from facechain.system.errors import ExplainedError
-
-if TYPE_CHECKING:
-    from facechain.client.base.listing_responses import ImageStatus
-    from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.outbox.store import Draft, OutboxBatch
-    from facechain.media.privacy.image_index import Known
-    from facechain.system.data_dir import DataDir
 
 LOOK_UPS_MIN: Final = 16
 
@@ -215,7 +210,7 @@ class Candidate:
 
 async def _look_up(client: NodeApi, hashes: Sequence[bytes]) -> list[ImageStatus]:
     """Look up hashes in bulk, in smaller requests if the line does not last for a large one."""
-    found, size = list["ImageStatus"](), LOOK_UPS_PER_REQUEST
+    found, size = list[ImageStatus](), LOOK_UPS_PER_REQUEST
     while len(found) < len(hashes):
         some = hashes[len(found) : len(found) + size]
         try:

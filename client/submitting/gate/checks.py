@@ -1,26 +1,33 @@
 """Collects the facts about a candidate, applies `media.privacy.rules`, and issues the clearance to sign and upload."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.low_level_client import NodeApi
+from facechain.client.batch.private_content import search_files
+from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.checks.erased_pixels import ANOTHER_KEY, barred_reason
-from facechain.client.submitting.outbox.batch_index import IndexDamagedError
-from facechain.client.submitting.outbox.store import Draft, OutboxBatch
+from facechain.client.submitting.outbox.batch_index import BatchIndex, IndexDamagedError
+from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+from facechain.client.submitting.request import SubmitRequest
+from facechain.client.submitting.uploads.copied_batches import CopiedBatch
 from facechain.consensus.base.steps import Command, Step
+from facechain.consensus.image_records import Records
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.disclosure import Disclosure, Refusal
 from facechain.media.privacy.rules import Facts, Finding, merged, refusals, with_known
 from facechain.system.command_lines import join_words
 
 from .candidate import Candidate, is_kept_back
-from .earlier_version import in_version
-from .guessable_seeds import in_seed
+from .guessable_seeds import in_seed, seed_finding
 from .refusal import DisclosureRefusedError, PixelsErasedError
 from .shared_seeds import in_shared_seed
-from .training_faces import filtering_advice, in_generator
-from .withheld_pixels import in_withheld
+from .training_faces import filtering_advice, in_generator, in_private_generators
+from .withheld import in_version, in_withheld
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,11 +67,10 @@ async def pass_gate(batch: Candidate) -> Clearance:
         (Disclosure.WITHHELD, in_version),
     )
     for kind, find in asking:
-        if any(
-            item.kind in {None, Disclosure.CROPS} for item in refused
-        ):  # no hash of a real face may reach a node
+        kinds = {item.kind for item in refused}
+        if kinds & {None, Disclosure.CROPS}:  # no hash of a real face may reach a node
             break
-        if kind in waived or any(item.kind is kind for item in refused):
+        if kind in waived or kind in kinds:
             continue
         try:
             found = await find(batch)
@@ -89,15 +95,62 @@ async def try_gate(batch: Candidate) -> Clearance | None:
         return None
 
 
+async def check_first_upload(
+    client: NodeApi, outbox: Outbox, path: Path, request: SubmitRequest, batch: CopiedBatch
+) -> None:
+    """Pass the gate before `submit --upload-only` publishes the files at `path`, which were kept off the node."""
+    records = Records(b"".join([(await registered_records(client, part)).packed for part in batch.parts]))
+    draft = None if batch.saved is None else replace(await in_thread(batch.saved.draft), path=str(path))
+    candidate = Candidate(
+        client=client,
+        outboxes=[outbox],
+        author=batch.author,
+        network=draft.network if draft else None,
+        publication=Publication.PUBLISHED,
+        uploads=True,
+        disclose=request.disclose.union(draft.disclose if draft else ()),
+        images=list(zip(records.pixel_hashes(), records.file_hashes(), strict=True)),
+        describe=lambda at: f"image {at + 1} of {path}",
+        content=await in_thread(search_files, path, set(batch.images), batch.hashes),
+        draft=draft,
+    )
+    await pass_gate(candidate)
+
+
+async def check_planned(
+    client: NodeApi | None,
+    *,
+    outbox: Outbox,
+    facts: Facts,
+    disclose: Collection[str],
+    seed_commitment: bytes | None = None,
+    is_seed_random: bool = True,
+    private_generator: bytes | None = None,
+) -> None:
+    """Raise DisclosureRefusedError if the gate is certain to refuse a planned batch, whose producer knows `facts`.
+
+    `seed_commitment` is given for a private batch with a typed seed, and `private_generator` if that is published.
+    """
+    found, indexes = dict(facts.found), [BatchIndex(outbox)]
+    if private_generator is not None:
+        found |= merged(in_private_generators(indexes, [private_generator], "this batch"))
+    if seed_commitment is not None:
+        with suppress(ClientError):  # the gate asks again
+            if what := await seed_finding(client, indexes, seed_commitment, is_typed=not is_seed_random):
+                found[what] = ["this batch"]
+    if refused := refusals(replace(facts, found=found), disclose):
+        raise DisclosureRefusedError.of(refused, disclosed=disclose)
+
+
 def _local_facts(batch: Candidate) -> Facts:
     """Return what the files, their folders and the index say, without asking a node."""
     draft, known = batch.draft, ((batch.name_of(at), image) for at, image in batch.known.items())
-    found = merged(with_known(batch.content.found, known), in_generator(batch))
+    found = {**with_known(batch.content.found, known), **in_generator(batch)}
     details: dict[str, Refusal] = {}
     if draft is not None and draft.folder is not None:
         words = ["facechain", "mark", draft.path, "--remove-prompts", "--out", "without-prompts"]
         step = Step("to publish copies without them, make those with ", Command(join_words(words)))
-        details[Finding.PROMPTS] = Refusal(reason="", safer_step=step)
+        details[Finding.PROMPTS] = Refusal(safer_step=step)
     if Finding.UNFILTERED in found:
         details[Finding.UNFILTERED] = filtering_advice(batch)
     return Facts(
@@ -114,31 +167,29 @@ def _waived(batch: Candidate) -> Collection[str]:
 
     If that signature made as much public, there is nothing left to refuse.
     """
-    kinds, own = set(batch.disclose), batch.draft
-    for saved, draft in batch.earlier:
-        if own is None or not _is_same(own, draft) or own.seed not in {None, draft.seed}:
-            continue
-        with suppress(CheckFailedError, OSError):
-            if draft.publication is own.publication and saved.is_signed and batch.is_on_network_of(draft):
+    kinds = set(batch.disclose)
+    for own, saved, draft in _signed_before(batch):
+        is_same = own.version_key == draft.version_key and own.seed in {None, draft.seed}
+        if is_same and draft.publication is own.publication and batch.is_on_network_of(draft):
+            with suppress(CheckFailedError, OSError):
                 kinds.update(Disclosure if batch.is_covered_by(saved, draft) else draft.disclose)
     return kinds
 
 
-def _is_same(own: Draft, earlier: Draft) -> bool:
-    if own.author not in {b"", earlier.author}:  # a dry run may have no key
-        return False
-    return own.manifest_hash == earlier.manifest_hash and own.version_key == earlier.version_key
+def _signed_before(batch: Candidate) -> Iterator[tuple[Draft, OutboxBatch, Draft]]:
+    """Yield a candidate's draft with each signed batch of the same manifest and author. A dry run may have no author."""
+    if (own := batch.draft) is not None:
+        for saved, draft in batch.earlier:
+            is_same = own.manifest_hash == draft.manifest_hash and own.author in {b"", draft.author}
+            if is_same and saved.is_signed:
+                yield own, saved, draft
 
 
 async def _refuse_erased_pixels(batch: Candidate) -> None:
     """Refuse files that would bring an erased image back. Nothing can allow that."""
-    own = batch.draft
     if not batch.author or not (copies := (await batch.erasures()).copies):
         return
-    for saved, draft in batch.earlier:
-        is_same = own is not None and (draft.author, draft.manifest_hash) == (own.author, own.manifest_hash)
-        if own is None or not is_same or not saved.is_signed:
-            continue
+    for own, _, draft in _signed_before(batch):
         if draft.is_encrypted == own.is_encrypted and draft.public == own.public:
             return
     step = f"leave these images out. If the files were erased only because of their metadata, submit the images with {ANOTHER_KEY}"

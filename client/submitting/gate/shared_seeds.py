@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError
@@ -18,6 +17,7 @@ from facechain.client.submitting.outbox.seed_uses import (
     uses_at_node,
     uses_in_outbox,
 )
+from facechain.client.submitting.outbox.store import Draft
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.statement import seed_commitment
@@ -28,16 +28,13 @@ from facechain.media.privacy.rules import Facts, Finding
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import FileRejected
 
-if TYPE_CHECKING:
-    from facechain.client.submitting.outbox.store import Draft
-
-    from .candidate import Candidate
+from .candidate import Candidate
 
 
 async def in_shared_seed(batch: Candidate) -> Facts:
     draft = batch.draft
     if draft is None or draft.seed is None or not await in_thread(is_seed_judged_by_gate, draft):
-        return Facts(found={})
+        return Facts()
     commitment, at_node, dropped = seed_commitment(draft.seed), list[SeedUse](), list[SeedUse]()
     try:
         if batch.client is not None:

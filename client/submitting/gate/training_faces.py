@@ -4,11 +4,11 @@ import os
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import ClientError
 from facechain.client.batch.batch_reader import MANIFEST_BYTES_MAX, read_produced_file
 from facechain.client.submitting.outbox.batch_index import BatchIndex, has_gaps, in_hex, weights_of
+from facechain.client.submitting.outbox.store import Draft
 from facechain.consensus.audit.privacy_claims import public_data_name
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
@@ -19,10 +19,7 @@ from facechain.media.privacy.rules import Finding, Findings, in_verdict, merged
 from facechain.system.command_lines import join_words
 from facechain.system.errors import ExplainedError
 
-if TYPE_CHECKING:
-    from facechain.client.submitting.outbox.store import Draft
-
-    from .candidate import Candidate
+from .candidate import Candidate
 
 
 def in_generator(batch: Candidate) -> Findings:
@@ -34,12 +31,13 @@ def in_generator(batch: Candidate) -> Findings:
             verdict = replace(verdict, unfiltered_data=(), is_unreliable=False)
     source = "this batch" if draft is None else draft.source
     publishes_model = draft is not None and draft.published_model is not None
-    attached = batch.content.private_generators if batch.publishes_files else ()
-    return merged(
-        in_verdict(verdict, source, publishes_model=publishes_model),
-        in_private_generators(batch.indexes, attached, source),
-        () if draft is None or public_data_name(draft.stages) is None else _of_private_run(batch, draft),
-    )
+    weights = set(batch.content.private_generators if batch.publishes_files else ())
+    of_run = []
+    if draft is not None and public_data_name(draft.stages) is not None:
+        of_run = list(_of_private_run(batch, draft))
+        weights.update(weights_of(draft) if publishes_model else ())
+    found = in_verdict(verdict, source, publishes_model=publishes_model)
+    return merged(found, in_private_generators(batch.indexes, weights, source), of_run)
 
 
 def in_private_generators(indexes: Sequence[BatchIndex], weights: Collection[bytes], source: str) -> Findings:
@@ -51,9 +49,6 @@ def in_private_generators(indexes: Sequence[BatchIndex], weights: Collection[byt
 
 def _of_private_run(batch: Candidate, draft: Draft) -> Iterator[tuple[str, str]]:
     weights = weights_of(draft)
-    if draft.published_model is not None:
-        found = in_private_generators(batch.indexes, weights, draft.source)
-        yield from ((what, name) for what in found for name in found[what])
     if has_gaps(draft) and any(index.values(weights, Fact.PUBLIC_GENERATOR) for index in batch.indexes):
         yield Finding.NEW_GAPS, draft.source
     for stage in draft.stages:
@@ -74,7 +69,7 @@ def _remember_unfiltered(batch: Candidate) -> None:
 def filtering_advice(batch: Candidate) -> Refusal:
     """Return why a produced batch is unfiltered, or for other images, the command that filters them."""
     if (draft := batch.draft) is None or draft.folder is None or draft.file_list is not None:
-        return Refusal(reason="")
+        return Refusal()
     if draft.micro_batch:
         cause = ": its filter lacked some of them" if draft.filter else ": it had no filter"
         return Refusal(
@@ -91,5 +86,5 @@ def filtering_advice(batch: Candidate) -> Refusal:
             rest = ", and submit the result"
             if batch.verdict.is_unreliable:  # the same command would fail in the same way
                 rest += ". If you have already used that --reference, add --recognizer"
-            return Refusal(reason="", safer_step=Step("filter them with ", command, rest))
-    return Refusal(reason="")
+            return Refusal(safer_step=Step("filter them with ", command, rest))
+    return Refusal()

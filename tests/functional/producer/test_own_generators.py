@@ -204,6 +204,9 @@ def test_generated_faces_are_refused_by_every_way_in(said):
         assert "--disclose unfiltered" in said(f"submit --batch {source} --key sam --yes", 5)
         assert "--disclose unfiltered" in said(f"mark {source} --out marked", 5)
     assert not Path("marked").exists()
+    assert "00000000.png" not in said(
+        "submit --batch above/made --key sam", 5
+    )  # the folder stands for its files
     said("mark above --out marked --disclose unfiltered")
     shutil.rmtree("two/b")
     shutil.make_archive("two", "zip", "two")

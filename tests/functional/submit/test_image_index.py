@@ -54,7 +54,7 @@ def test_the_index_catches_up_with_an_outbox_that_it_has_not_seen(typed, data_di
         file.write_bytes(older)
     elif index != "missing":
         file.symlink_to("/dev/null/unwritable")
-    monkeypatch.setattr("facechain.client.submitting.gate.withheld_pixels._NodeSearch.run", nothing)
+    monkeypatch.setattr("facechain.client.submitting.gate.withheld._NodeSearch.run", nothing)
     assert "submitted as private" in words(
         typed(*submit(shutil.copytree("secret", "copy"), "--dry-run"), code=5)
     )

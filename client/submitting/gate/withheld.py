@@ -1,34 +1,34 @@
-"""Finds the images that were submitted as unpublished, private or encrypted, and would now become more public.
+"""Finds the images and versions that were submitted as unpublished, private or encrypted, and would become more public.
 
 The images may come from any path, so their pixel hashes are compared, and those of what they show or are copies of:
 with the data directory's batches and marked images, and with the node's registrations by the signing key and its
 predecessors. This guards against the author's own mistakes, so the node's answers are not verified.
 """
 
-from collections import defaultdict
+from collections import Counter
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, UnreachableError
+from facechain.client.base.listing_responses import ImageStatus
+from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.marking_queues import queued_levels
-from facechain.client.submitting.outbox.store import BatchBusyError, shared_outbox
+from facechain.client.submitting.outbox.store import BatchBusyError, Draft, Outbox, OutboxBatch, shared_outbox
 from facechain.client.submitting.publication import publication_of
+from facechain.client.submitting.replaced_version import EarlierVersion, find_earlier
+from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.disclosure import Disclosure, Refusal
-from facechain.media.privacy.rules import Facts, Finding
+from facechain.media.privacy.rules import Facts, Finding, refusals
 
-if TYPE_CHECKING:
-    from facechain.client.base.listing_responses import ImageStatus
-    from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Draft, Outbox
-    from facechain.consensus.image_records import Records
-
-    from .candidate import Candidate
+from .candidate import Candidate, is_kept_back
+from .refusal import DisclosureRefusedError
 
 _OPTIONS: Final = {"encrypted": "--encrypt", "private": "--private", "unpublished": "--unpublished"}
 """The option for each way of withholding an image."""
@@ -37,7 +37,7 @@ _LEVELS: Final = {FileState.PRIVATE: Publication.PRIVATE, FileState.UNPUBLISHED:
 
 async def in_withheld(batch: Candidate) -> Facts:
     if batch.publication is Publication.PRIVATE:
-        return Facts(found={})
+        return Facts()
     withheld, public = await in_thread(_in_outbox, batch)
     if batch.client is not None:
         try:
@@ -51,7 +51,7 @@ async def in_withheld(batch: Candidate) -> Facts:
         if digest in withheld and public.isdisjoint((digest, batch.shown[at][1]))
     }
     if not found:
-        return Facts(found={})
+        return Facts()
     was = min(found.values())  # the strictest is also the first in the alphabet
     are_copies = any(batch.shown[at][1] not in withheld for at in found)
     cause = f". They{', or the images that they show,' if are_copies else ''} were submitted as {was}"
@@ -97,7 +97,7 @@ class _NodeSearch:
     withheld: dict[bytes, str]
     public: set[bytes]
     _keys: set[bytes] = field(default_factory=set)
-    _claims_seen: defaultdict[bytes, int] = field(default_factory=lambda: defaultdict(int))
+    _claims_seen: Counter[bytes] = field(default_factory=Counter)
     _parts_seen: set[bytes] = field(default_factory=set)
 
     async def run(self) -> None:
@@ -105,9 +105,8 @@ class _NodeSearch:
         if registered and (author := self.batch.author):
             self._keys = {author, *await predecessors(self.client, author)}
         for image in registered:
-            if image.hash in self.public or self._is_settled(image):
-                continue
-            if self._claims_seen[image.hash] < image.claims:
+            is_open = image.hash not in self.public and not self._is_settled(image)
+            if is_open and self._claims_seen[image.hash] < image.claims:
                 await self._read_claims(image.hash)
 
     def _is_settled(self, image: ImageStatus) -> bool:
@@ -132,8 +131,7 @@ class _NodeSearch:
             header = (await self.client.statement(claim.batch)).content.get("batch") or {}
             level = await publication_of(self.client, header)
             records = await registered_records(self.client, claim.batch)
-            for digest in records.pixel_hashes():
-                self._claims_seen[digest] += 1
+            self._claims_seen.update(records.pixel_hashes())
             if level.openness >= self.batch.publication.openness:
                 self.public.update(await self._shown(records))
             elif claim.author in self._keys:
@@ -146,6 +144,61 @@ class _NodeSearch:
         if self.batch.publishes_files:
             missing = await self.client.missing_objects(list(records.file_hashes()))
         return [record.pixel_hash for record in records if record.file_hash not in missing]
+
+
+async def in_version(batch: Candidate) -> Facts:
+    if batch.draft is None or batch.draft.replaces is None:
+        return Facts()
+    earlier = await find_earlier(batch.client, batch.outboxes[0], batch.draft.replaces)
+    return await _compare_version(
+        batch.client, earlier, batch.publication, publishes_files=batch.publishes_files
+    )
+
+
+async def check_planned_version(
+    client: NodeApi, *, outbox: Outbox, replaces: bytes, is_public: bool, disclose: Collection[str]
+) -> None:
+    """Refuse a planned batch that would replace a published folder, or be more public than its predecessor."""
+    try:
+        earlier = await find_earlier(client, outbox, replaces)
+    except UnreachableError:  # the submission asks again
+        return
+    earlier.check_form(is_folder=False)
+    if is_public:
+        facts = await _compare_version(client, earlier, Publication.PUBLISHED, publishes_files=False)
+        for refusal in refusals(facts, disclose):
+            if refusal.safer_option == "--unpublished":  # a produced batch cannot be that
+                refusal = replace(refusal, safer_option="--private")  # noqa: PLW2901
+            raise DisclosureRefusedError.of([refusal], disclosed=disclose)
+
+
+async def _compare_version(
+    client: NodeApi | None, earlier: EarlierVersion, planned: Publication, *, publishes_files: bool
+) -> Facts:
+    """Return the finding against a version that would show more than `earlier` does, whichever images it has."""
+    was, saved = earlier.publication, earlier.saved
+    if was is not None and planned.openness > was.openness:
+        level = "encrypted" if saved and (await in_thread(saved.draft)).is_encrypted else was.value
+        difference = f"the earlier version is {level}, but this one is {planned.value}"
+        option = _OPTIONS[level]
+    elif publishes_files and saved is not None and await _is_off_node(client, saved):
+        difference = "the earlier version's files were kept off the node, but this version uploads them"
+        option = "--no-objects"
+    else:
+        return Facts()
+    what = Finding.WITHHELD_VERSION
+    return Facts(found={what: [difference]}, details={what: Refusal(safer_option=option)})
+
+
+async def _is_off_node(client: NodeApi | None, saved: OutboxBatch) -> bool:
+    """Return whether a batch's files were kept back, and nobody has uploaded them since or can generate them."""
+    if not await in_thread(is_kept_back, saved) or (await in_thread(saved.draft)).can_regenerate:
+        return False
+    files = list((await in_thread(saved.records)).file_hashes())
+    try:
+        return client is None or bool(await client.missing_objects(files))
+    except NotFoundError:  # the node stores no images, so it will not get these either
+        return False
 
 
 def replace_more_public_drafts(outbox: Outbox, draft: Draft, records: Records) -> None:
