@@ -199,7 +199,7 @@ def open_dataset(
     Duplicates are left out. Without a resolution the images keep their size, which must be the same for all.
     `cut` chooses the square that is used of each image; by default the central one. To read the data of an existing
     training run, pass that run's `rules`. Files whose path `skip` accepts are left out. With `as_real`, the result can be
-    passed to `remember_real`.
+    passed to `remember_real`, and `cut` must not change the image that it is given.
 
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.

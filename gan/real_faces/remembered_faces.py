@@ -29,6 +29,8 @@ from .list_files import File, one_file
 _STATEMENTS: Final = (b"AlgorithmicMedia", b"c2pa", b"tEXt", b"zTXt", b"Exif", b"EXIF", b"eXIf")
 """A file without any of these states no generator, so its metadata need not be parsed."""
 _MANIFEST_BYTES_MAX: Final = 2**28
+_WAITING_BYTES_MAX: Final = 2**19
+"""Small images are hashed in groups of this size, because decoding drives that code out of the processor's caches."""
 
 
 def says_generated(data: bytes) -> bool:
@@ -55,15 +57,24 @@ class RealFaces:
     def __init__(self, path: Path) -> None:
         self._pixels: dict[bytes, bytes] = {}
         self._generated: set[bytes] = set()
+        self._waiting: list[tuple[bytes, bytes, Image.Image, bool]] = []
+        self._waiting_bytes = 0
         with suppress(OSError, ValueError):  # `path` may be the images of a batch
             self.take_record(one_file(path.resolve().with_name(MANIFEST_FILE)))
 
     def take_image(self, data: bytes, digest: bytes, decoded: Image.Image, *, is_transparent: bool) -> None:
         """Note an image file with the SHA-256 `digest`. `decoded` has its pixels in RGB, and so without transparency."""
-        if not says_generated(data):
-            self._pixels[digest] = (
-                hashes_of(data)[0] if is_transparent else pixel_hash(Pixels.from_pillow(decoded))
-            )
+        self._waiting.append((data, digest, decoded, is_transparent))
+        self._waiting_bytes += len(data) + 4 * decoded.width * decoded.height
+        if self._waiting_bytes > _WAITING_BYTES_MAX:
+            self._hash_waiting()
+
+    def _hash_waiting(self) -> None:
+        for data, digest, decoded, is_transparent in self._waiting:
+            if not says_generated(data):
+                pixels = hashes_of(data)[0] if is_transparent else pixel_hash(Pixels.from_pillow(decoded))
+                self._pixels[digest] = pixels
+        self._waiting, self._waiting_bytes = [], 0
 
     def take_file(self, file: File) -> bytes:
         """Note any file of the data set without decoding it, and return its SHA-256 if it is an image."""
@@ -83,6 +94,7 @@ class RealFaces:
 
     def keys(self) -> bytes:
         """Return the index's keys for the files and the pixels of the real faces, joined."""
+        self._hash_waiting()
         real = (pair for pair in self._pixels.items() if pair[0] not in self._generated)
         return b"".join(file[:KEY_BYTES] + pixels[:KEY_BYTES] for file, pixels in real)
 

@@ -1,0 +1,14 @@
+"""Each real face of a data set is remembered by its file and by its whole pixels."""
+
+from facechain.gan.real_faces.datasets import open_dataset
+from facechain.gan.real_faces.remembered_faces import split_keys
+from facechain.media.privacy.charts import hashes_of
+from facechain.media.privacy.image_index import KEY_BYTES
+from support.folder_trees import image, write_tree
+
+
+def test_every_face_has_both_keys(tmp_path):
+    files = {f"{number}.png": image(number, side=128) for number in range(11)}
+    faces = open_dataset(write_tree(tmp_path / "faces", files), resolution=32, as_real=True)
+    expected = {digest[:KEY_BYTES] for data in files.values() for digest in hashes_of(data)}
+    assert set(split_keys(faces.real_keys)) == expected
