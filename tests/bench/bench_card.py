@@ -5,8 +5,9 @@ encodes, hashes, describes and writes the same images in one process. Each of th
 a new process, and is timed from its start to its exit. The figures are medians.
 
 `processor_ms` is the time of all processes for each image, and `of_loop` divides it by the loop's. `main_ms` is that
-of the command's own process. It is an upper bound of the work that more cores cannot share, because it includes the
-start, and threads that run side by side. Both releases must write the same files. Further options go to `produce`.
+of the command's own process, whose threads run side by side. `serial_ms` is that of its main thread, which sees every
+image in turn, and also starts the command and writes the records. Both releases must write the same files. Further
+options go to `produce`.
 
 Run: PYTHONPATH=tests python tests/bench/bench_card.py [--images 2000] [--generator portraits] [--rounds 3]
      [--stored STORE] [OPTIONS]
@@ -74,7 +75,7 @@ def produce_behind_card(store, times, *words):
         return np.array(stored[block])
 
     renderer.__init__, renderer.render_micro_batch = open_card, render_on_card
-    atexit.register(lambda: Path(times).write_text(str(time.process_time())))
+    atexit.register(lambda: Path(times).write_text(f"{time.process_time()} {time.thread_time()}"))
     sys.argv[1:] = words
     facechain()
 
@@ -119,7 +120,7 @@ def measure(words, place, code=None):
     run = {"seconds": time.perf_counter() - begun, "processor_ms": usage.ru_utime + usage.ru_stime}
     assert status == 0
     if (place / "times").exists():
-        run["main_ms"] = float((place / "times").read_text())
+        run["main_ms"], run["serial_ms"] = map(float, (place / "times").read_text().split())
     records = [place / "out" / name for name in ("manifest.json", "records.bin", "metadata.jsonl")]
     digest = hashlib.sha256(b"".join(path.read_bytes() for path in records if path.exists())).hexdigest()
     shutil.rmtree(place)
