@@ -10,6 +10,7 @@ from facechain.node.sync.request_timeouts import SHARED_LINE_SECONDS, ReplyClock
 from facechain.node.sync.statement_relay import OVERDUE_GROUPS_MAX, Relay, RelayLimits
 from facechain.node.wire.messages import GetStatements, Inventory, Missing, NotFound, Statements
 from support.chain import SUBMITTER, ChainBuilder
+from support.dispatch import take_statements
 
 BUILDER = ChainBuilder()
 A, B, C, D = (BUILDER.statement(SUBMITTER, Cancel(note=note)) for note in "abcd")
@@ -53,7 +54,7 @@ class TwoPeers(Relay):
         return self.on_inventory(peer, Inventory(leaves=leaves(*statements)), now)
 
     def deliver(self, peer, *statements, now=0.0):
-        return self.on_statements(peer, [statement.encode() for statement in statements], now)[0]
+        return take_statements(self, peer, [statement.encode() for statement in statements], now)[0]
 
     def deny(self, peer, *statements, now=0.0):
         return self.on_not_found(peer, NotFound(missing=Missing.STATEMENT, hashes=leaves(*statements)), now)
