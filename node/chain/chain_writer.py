@@ -162,14 +162,17 @@ class ChainWriter:
         task = asyncio.create_task(self._noting_failure(change), name="chain change")
         self._changes.add(task)
         task.add_done_callback(self._changes.discard)
-        return await asyncio.shield(task)
+        if isinstance(outcome := await asyncio.shield(task), StoreError):
+            raise outcome
+        return outcome
 
-    async def _noting_failure[T](self, change: Coroutine[Any, Any, T]) -> T:
+    async def _noting_failure[T](self, change: Coroutine[Any, Any, T]) -> T | StoreError:
+        """Return a store's error instead of raising it, or asyncio would log it again if the caller has left."""
         try:
             return await change
         except StoreError as error:
             self.note_store_error(error)
-            raise
+            return error
 
     def note_store_error(self, error: StoreError) -> None:
         """Record a store failure and notify listeners. New data is refused until the store recovers."""

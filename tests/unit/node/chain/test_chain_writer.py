@@ -188,6 +188,21 @@ async def test_a_change_is_finished_when_its_caller_is_cancelled(
     assert chain_writer.mempool.next_sequence(SUBMITTER.public) == 1
 
 
+async def test_a_failure_after_the_caller_was_cancelled_is_logged_once(builder, chain_writer, disk, caplog):
+    disk.waiting.clear()
+    disk.open.clear()
+    caller = asyncio.create_task(chain_writer.add_blocks([builder.mine()], nobody))
+    assert await asyncio.to_thread(disk.waiting.wait, 20)
+    caller.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await caller
+    disk.full = True
+    disk.open.set()
+    await chain_writer.call(lambda: None)
+    assert isinstance(chain_writer.store_error, StoreFull)
+    assert [record.name for record in caplog.records] == ["facechain.node.chain.chain_writer"]
+
+
 async def test_leaving_waits_for_changes_whose_callers_are_gone(
     builder: ChainBuilder, disk: FaultyDisk
 ) -> None:
