@@ -107,7 +107,7 @@ def _how_to_run(provenance: Provenance) -> str:
         return f"; to run it anyway, pass {options}"
     if (published := PublishedModel.of(provenance)) is not None:
         return f"; to run it anyway, fetch it with --include-model, and pass {options} --generator {published.name}"
-    return "; if you have its file, pass --generator"
+    return f"; if you have its file, pass {options} --generator FILE"
 
 
 @cache
