@@ -107,7 +107,7 @@ def _how_to_run(provenance: Provenance) -> str:
         return f"; to run it anyway, pass {options}"
     if (published := PublishedModel.of(provenance)) is not None:
         return f"; to run it anyway, fetch it with --include-model, and pass {options} --generator {published.name}"
-    return f"; if you have its file, pass {options} --generator FILE"
+    return f"; with its file, pass {options} --generator"
 
 
 @cache
@@ -313,7 +313,7 @@ class Regenerator:
             advice = "leave out --regenerate to check only the registration"
             return self._cannot(CheckFailedError(error.message, advice=advice))
         if not (names_portraits(provenance) or self._policy.regenerate):
-            return not_tried(f"its generator is not the built-in `portraits`{_how_to_run(provenance)}")
+            return not_tried(f"its model is not the built-in `portraits`{_how_to_run(provenance)}")
         async with self._opening:
             if provenance.batch not in self._parts:
                 try:

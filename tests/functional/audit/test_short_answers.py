@@ -153,7 +153,7 @@ def test_a_plain_folder_shows_the_terms_of_each_batch_of_one_model(answer, capsy
         models.add(output(capsys, *submit(folder))["stages"][1]["id"])
         shutil.copy(folder / "images/00000000.png", f"plain/{number}.png")
     assert len(models) == 1
-    answer("audit plain", 11, "VERIFIED", CELEBA_TERMS, "not stated", "did not prove that there are none")
+    answer("audit plain", 10, "VERIFIED", CELEBA_TERMS, "not stated", "did not prove that there are none")
 
 
 def test_loose_images_of_several_batches_are_incomplete_and_tables_are_no_labels(answer, capsys):
