@@ -62,8 +62,8 @@ def test_the_default_is_one_cluster_for_every_eight_images(capsys, options, clus
 def test_the_progress_line_names_each_step_and_counts_the_images(drawn):
     assert run([*PRODUCE, "--count", "5"]) == 0
     steps = dict.fromkeys(step.partition(",")[0] for step, _, _ in drawn.queue)
-    steps.pop("cluster", None)  # it is shown only if it takes longer than the store
-    assert list(steps) == ["generate", "encode", "store", "write the records", "save to disk"]
+    waited = ["cluster"] * ("cluster" in steps)  # it is shown only if it takes longer than the store
+    assert list(steps) == ["generate", "encode", "store", *waited, "write the records", "save to disk"]
     assert {("encode", 5, 5), ("store", 5, 5)} <= set(drawn.queue)
 
 
