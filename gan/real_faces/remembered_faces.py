@@ -7,7 +7,8 @@ Source: ``docs/formats.md``, section "Training images".
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -31,6 +32,8 @@ _STATEMENTS: Final = (b"AlgorithmicMedia", b"c2pa", b"tEXt", b"zTXt", b"Exif", b
 _MANIFEST_BYTES_MAX: Final = 2**28
 _WAITING_BYTES_MAX: Final = 2**19
 """Small images are hashed in groups of this size, because decoding drives that code out of the processor's caches."""
+_FEW_IMAGES: Final = 8
+"""A group of so few images has large ones, which a second thread hashes. Small ones are not worth handing over."""
 
 
 def says_generated(data: bytes) -> bool:
@@ -59,6 +62,8 @@ class RealFaces:
         self._generated: set[bytes] = set()
         self._waiting: list[tuple[bytes, bytes, Image.Image, bool]] = []
         self._waiting_bytes = 0
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="remember")
+        self._in_thread: Iterable[tuple[bytes, bytes]] = ()
         with suppress(OSError, ValueError):  # `path` may be the images of a batch
             self.take_record(one_file(path.resolve().with_name(MANIFEST_FILE)))
 
@@ -70,10 +75,18 @@ class RealFaces:
             self._hash_waiting()
 
     def _hash_waiting(self) -> None:
+        self._pixels.update(self._in_thread)  # this waits for the previous group, so that none pile up
+        large = {}
         for data, digest, decoded, is_transparent in self._waiting:
-            if not says_generated(data):
-                pixels = hashes_of(data)[0] if is_transparent else pixel_hash(Pixels.from_pillow(decoded))
-                self._pixels[digest] = pixels
+            if says_generated(data):
+                continue
+            if is_transparent:
+                self._pixels[digest] = hashes_of(data)[0]
+            elif len(self._waiting) > _FEW_IMAGES:
+                self._pixels[digest] = _hash_of(decoded)
+            else:
+                large[digest] = decoded
+        self._in_thread = zip(large, self._thread.map(_hash_of, large.values()), strict=True)
         self._waiting, self._waiting_bytes = [], 0
 
     def take_file(self, file: File) -> bytes:
@@ -93,10 +106,16 @@ class RealFaces:
                 self._generated |= files_in_manifest(file.read(_MANIFEST_BYTES_MAX))
 
     def keys(self) -> bytes:
-        """Return the index's keys for the files and the pixels of the real faces, joined."""
-        self._hash_waiting()
+        """Return the index's keys for the files and the pixels of the real faces, joined. Call this last."""
+        with self._thread:
+            self._hash_waiting()
+            self._pixels.update(self._in_thread)
         real = (pair for pair in self._pixels.items() if pair[0] not in self._generated)
         return b"".join(file[:KEY_BYTES] + pixels[:KEY_BYTES] for file, pixels in real)
+
+
+def _hash_of(image: Image.Image) -> bytes:
+    return pixel_hash(Pixels.from_pillow(image))
 
 
 def remember_faces(

@@ -1,4 +1,4 @@
-"""Measures what the image index costs, in processor time: remembering training faces, a batch, and a large outbox.
+"""Measures what the image index costs: remembering training faces, a batch, and a large outbox.
 
 python tests/bench/bench_index.py FACES.zip [EARLIER_BATCHES]
 """
@@ -6,8 +6,10 @@ python tests/bench/bench_index.py FACES.zip [EARLIER_BATCHES]
 import os
 import sys
 import tempfile
+import threading
 import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from PIL import Image
@@ -18,40 +20,61 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.planning import draft_of
 from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.image_records import Records
+from facechain.gan.real_faces import remembered_faces
 from facechain.gan.real_faces.datasets import open_dataset, remember_real
 from facechain.gan.real_faces.remembered_faces import RealFaces
 from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
 
 BATCH_IMAGES = 10_000
+ROUNDS = 3
 
 
-def seconds(work):
-    start = time.process_time()
+def seconds(work, clock=time.process_time):
+    start = clock()
     work()
-    return time.process_time() - start
+    return clock() - start
+
+
+def elapsed(data, root):
+    """Read the data set in turn with and without remembering it, and compare the fastest rounds."""
+
+    def read(index):
+        faces = open_dataset(data, resolution=32, as_real=index is not None)
+        return index and remember_real(faces, index)
+
+    plain, remembering = [], []
+    for number in range(ROUNDS):
+        plain.append(seconds(partial(read, None), time.perf_counter))
+        remembering.append(seconds(partial(read, ImageIndex(root / str(number))), time.perf_counter))
+    share = min(remembering) / min(plain) - 1
+    print(f"elapsed: {min(plain):.1f} s, or {min(remembering):.1f} s with remembering, share {share:.1%}")
 
 
 def training(data, index):
-    """Time what `RealFaces` does while the data set is read, and then the writing of its keys."""
-    spent = []
+    """Take the processor time of what `RealFaces` does while the data set is read, and of writing its keys."""
+    here, beside = [], []
 
-    def timed(method):
+    def timed(function, spent):
         def call(*given, **named):
-            start = time.process_time()
-            result = method(*given, **named)
-            spent.append(time.process_time() - start)
+            start = time.thread_time()
+            result = function(*given, **named)
+            if (threading.current_thread() is threading.main_thread()) == (spent is here):
+                spent.append(time.thread_time() - start)
             return result
 
         return call
 
-    RealFaces.take_image, RealFaces.keys = timed(RealFaces.take_image), timed(RealFaces.keys)
+    RealFaces.take_image, RealFaces.keys = timed(RealFaces.take_image, here), timed(RealFaces.keys, here)
+    remembered_faces._hash_of = timed(remembered_faces._hash_of, beside)
     start = time.process_time()
     faces = open_dataset(data, resolution=32, as_real=True)
-    reading, hashing = time.process_time() - start - sum(spent), sum(spent)
+    hashing = sum(here) + sum(beside)
+    reading = time.process_time() - start - hashing
     writing = seconds(lambda: remember_real(faces, index))
     print(f"{len(faces):,} faces: reading {reading:.1f} s, hashing {hashing:.1f} s, writing {writing:.1f} s")
+    share, own = (hashing + writing) / reading, (sum(here) + writing) / reading
     size = index.path.stat().st_size / len(faces)
-    print(f"share {(hashing + writing) / reading:.1%}, {size:.0f} bytes a face")
+    print(f"processor: share {share:.1%}, or {own:.1%} in the reading thread; {size:.0f} bytes a face")
 
 
 def outbox_of(root, earlier):
@@ -81,6 +104,7 @@ def outbox_of(root, earlier):
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
+        elapsed(Path(sys.argv[1]), Path(scratch))
         training(Path(sys.argv[1]), images := ImageIndex(Path(scratch)))
         hashes = [os.urandom(32) for _ in range(BATCH_IMAGES)]
         print(

@@ -1,5 +1,7 @@
 """Each real face of a data set is remembered by its file and by its whole pixels."""
 
+import pytest
+
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.gan.real_faces.remembered_faces import split_keys
 from facechain.media.privacy.charts import hashes_of
@@ -7,8 +9,9 @@ from facechain.media.privacy.image_index import KEY_BYTES
 from support.folder_trees import image, write_tree
 
 
-def test_every_face_has_both_keys(tmp_path):
-    files = {f"{number}.png": image(number, side=128) for number in range(11)}
+@pytest.mark.parametrize("side", [100, 128, 200])
+def test_every_face_has_both_keys(tmp_path, side):
+    files = {f"{number}.png": image(number, side=side) for number in range(11)}
     faces = open_dataset(write_tree(tmp_path / "faces", files), resolution=32, as_real=True)
     expected = {digest[:KEY_BYTES] for data in files.values() for digest in hashes_of(data)}
     assert set(split_keys(faces.real_keys)) == expected
