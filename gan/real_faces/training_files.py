@@ -9,6 +9,7 @@ Anyone with the list could confirm that a given photograph was trained on. For t
 Source: ``docs/formats.md``, section "Training images".
 """
 
+import os
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -97,6 +98,7 @@ def remember_run(run: Path, index: ImageIndex) -> None:
     digest, path = (record.digest, Path(record.path)) if record and record.path else (None, None)
     if (keys := _checked(run / REAL_FACES_FILE, _REAL_FACES_FORMAT)) is not None:
         remember_faces(index, keys, digest, path)
+        index.add([(bytes.fromhex(record.digest), Fact.RUN, os.fsencode(run.resolve()))] if record else ())
     elif rows := _checked(run / LIST_FILE, _FORMAT):
         remember_faces(index, b"", digest, path)
         index.add_once(sha256(rows), lambda: rows_of(Fact.REAL, _older_keys(run, path)))
@@ -153,12 +155,26 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_s
     )
 
 
-def holds_all_of(faces: FaceSet, trained: TrainedSet) -> bool:
-    """Return whether `faces` are known to include every image of `trained` that was learned."""
-    run = Path(trained.run) if trained.run and plain_digest(Path(trained.run)) == trained.digest else None
+def holds_all_of(faces: FaceSet, trained: TrainedSet, index: ImageIndex | None) -> bool:
+    """Return whether `faces` are known to include every image of `trained` that was learned.
+
+    If `trained` names no run, as for a folder of generated images, `index` may know one on the same data. That one
+    may have held out other faces, so these have to be there too.
+    """
+    runs = [Path(trained.run)] if trained.run else []
+    if not runs and index is not None:
+        with suppress(ValueError):  # the digest is unknown
+            others = map(Path, map(os.fsdecode, index.values(bytes.fromhex(str(trained.digest)), Fact.RUN)))
+            runs = [run for run in others if _has_real_faces(faces, run)]
+    run = next((run for run in runs if plain_digest(run) == trained.digest), None)
     return (
         coverage_of(faces, run=run, digest=trained.digest, lacks_start=False).reference is FilterReference.ALL
     )
+
+
+def _has_real_faces(faces: FaceSet, run: Path) -> bool:
+    keys = _checked(run / REAL_FACES_FILE, _REAL_FACES_FORMAT)
+    return keys is not None and set(split_keys(faces.real_keys)).issuperset(split_keys(keys))
 
 
 def count_trained_on(faces: FaceSet, run: Path) -> int | None:

@@ -85,7 +85,7 @@ class Fact(IntEnum):
     ADDED = 9
     """The key stands for a list of images that need not be added again."""
     RUN = 10
-    """The key is the hash of a generator, and the value the folder of its training run."""
+    """The key is the hash of a generator or the digest of a data set, and the value the folder of a run with it."""
     DATA = 11
     """The key is the digest of a data set, and the value a place where it has been."""
     WEAK_FOR_PEOPLE = 12

@@ -28,6 +28,7 @@ from facechain.gan.real_faces.reading_rules import READING_RULES, ReadingRules
 from facechain.gan.real_faces.thumbnails import THUMBNAIL_SIDE
 from facechain.gan.real_faces.training_files import Coverage, count_trained_on, coverage_of, holds_all_of
 from facechain.media.faces.detection import yunet
+from facechain.media.files.generator_verdict import UNKNOWN_DATA
 from facechain.media.privacy.image_index import ImageIndex
 
 from .combined_filter import CombinedFilter
@@ -256,7 +257,7 @@ class ReferenceFaces:
         if self.version >= INNER_FACE_VERSION:
             release_filter.hashed_samples = [sample_by_hash(view.images) for view in views]
         release_filter.held_sets = frozenset(
-            each.digest for each in self.trained_sets if each.digest and holds_all_of(faces, each)
+            each.digest for each in self.trained_sets if each.digest and holds_all_of(faces, each, self.index)
         )
         release_filter.coverage = coverage_of(
             faces,
@@ -264,6 +265,12 @@ class ReferenceFaces:
             digest=self.training_digest,
             lacks_start=self._lacks_start(release_filter.held_sets),
         )
+        needed = {each.digest or UNKNOWN_DATA for each in self.trained_sets}
+        if release_filter.coverage == Coverage() and needed and UNKNOWN_DATA not in needed:
+            # A folder may have other generators' images too, so the filter's record claims nothing.
+            has = "includes" if needed == release_filter.held_sets else "is not known to include"
+            text = f"the reference set {has} all the training data that is recorded for these images"
+            release_filter.coverage = Coverage(text=text)
         release_filter.warnings += release_filter.coverage.warnings
 
     def _views(self, faces: FaceSet) -> list[FaceSet]:

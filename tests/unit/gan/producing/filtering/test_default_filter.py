@@ -11,6 +11,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.audit.privacy_claims import REFERENCE_LACKS, START_DATA
+from facechain.consensus.base.hashing import sha256
 from facechain.gan.base.errors import FilterError
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.producing.filtering.build_release_filter import ReferenceFaces
@@ -21,6 +22,7 @@ from facechain.gan.producing.producer import open_producer
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.producing.unfinished_run import stopped_description, stopped_generator
 from facechain.gan.real_faces.data_record import RECORD_FILE, plain_digest
+from facechain.gan.real_faces.training_files import LIST_FILE
 from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.privacy.image_index import ImageIndex
 from facechain.media.privacy.rules import refusals
@@ -163,13 +165,29 @@ def test_a_file_without_its_run_is_unfiltered_unless_it_is_private(runs, name, l
     assert produce("--generator=loose.safetensors")["verdict"]["unfiltered_data"] == lacks
 
 
-def test_generated_images_stay_unfiltered_until_they_are_compared(runs):
+def test_generated_images_stay_unfiltered_until_they_are_compared(runs, capsys):
     assert run(["generate", f"--generator={runs / 'first'}", "--count=2", "--out=made"]) == 0
     assert produce("--images=made", "--model=m")["verdict"]["unfiltered_data"] == [
         plain_digest(runs / "first")
     ]
     compared = produce("--images=made", "--model=m", "--reference", runs / "first-faces", out="compared")
     assert compared["verdict"]["unfiltered_data"] == []
+    assert "includes all the training data" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize("lacks", [None, "a training image", "a held-out image"])
+def test_generated_images_are_cleared_by_their_data_after_it_has_grown(runs, capsys, lacks):
+    assert run(["generate", f"--generator={runs / 'first'}", "--count=2", "--out=made"]) == 0
+    data = shutil.copytree(runs / "first-faces", Path("faces"))
+    listed = (runs / "first" / LIST_FILE).read_bytes()
+    if lacks:
+        files = sorted(data.rglob("*.png"))
+        is_trained = lacks == "a training image"
+        next(file for file in files if (sha256(file.read_bytes())[:16] in listed) == is_trained).unlink()
+    shutil.copytree(runs / "second-faces", data / "more")
+    batch = produce("--images=made", "--model=m", "--reference=faces")
+    assert batch["verdict"]["unfiltered_data"] == ([plain_digest(runs / "first")] if lacks else [])
+    assert ("is not known to include" in " ".join(capsys.readouterr().err.split())) == bool(lacks)
 
 
 def test_a_run_that_is_resumed_remembers_where_its_data_is_now(runs):
