@@ -174,13 +174,14 @@ class TrainingAdvice:
         A resumed run knows only the hash of its starting weights. The result is then the built-in generator
         with that hash, or a placeholder.
         """
-        from facechain.gan.models.generators.load_generator import find_built_in
+        from facechain.gan.models.generators.load_generator import BUILT_IN, find_built_in
 
         if not self.config.start_sha256:
             return ()
         if self.start:
             return self.start
-        return (str(find_built_in(bytes.fromhex(self.config.start_sha256)) or _UNKNOWN_START),)
+        file = find_built_in(bytes.fromhex(self.config.start_sha256))
+        return (next((name for name in BUILT_IN if BUILT_IN[name] == file), str(file or _UNKNOWN_START)),)
 
 
 def train_again(index: ImageIndex, run: Path, data: Path) -> str:

@@ -72,7 +72,7 @@ UNRELIABLE: Final = "unreliable"
 A stage without this detail proves nothing about the framing.
 """
 UNRELIABLE_COMPARISON: Final = (
-    "the comparison with real faces was unreliable, because they did not seem to be framed like the generated ones, "
+    "the comparison with real faces was unreliable: they did not seem to be framed like the generated ones, "
     "so copies may have been missed"
 )
 

@@ -16,8 +16,10 @@ import torch
 
 from facechain.cli.main import run
 from facechain.cli.production import train as train_command
+from facechain.cli.production.training_advice import TrainingAdvice
 from facechain.gan.models.checkpoints import load_generator, newest_state
 from facechain.gan.models.config import override
+from facechain.gan.models.generators.load_generator import BUILT_IN, file_digest
 from facechain.gan.models.presets import PRESETS, TINY
 from facechain.gan.training import collapse, loop, next_run, speed_trial
 from facechain.gan.training.resumed_settings import read_resumed_settings
@@ -52,6 +54,22 @@ def follow(said, verb="train"):
     words = shlex.split(re.search(rf"`facechain ({verb} .*?)`", said)[1])
     assert run(words) == 0
     return words
+
+
+def test_a_built_in_start_is_advised_by_its_name():
+    config = replace(TINY, start_sha256=file_digest(BUILT_IN["celeba-32"]).hex())
+    advice = TrainingAdvice(
+        config=config,
+        data=Path("faces"),
+        out=Path("run"),
+        start=(),
+        holdout_share=0.1,
+        checkpoint_images=8,
+        detector=None,
+        device="auto",
+        processes=1,
+    )
+    assert "--from celeba-32 " in advice._run(next_run.repeated(config))
 
 
 def config_of(words):
