@@ -34,13 +34,13 @@ from facechain.client.base.events import follow
 from facechain.client.base.file_errors import reading_input
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting.gate.refusal import disclosed_kinds
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.shared_images import LossGuard
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, WaitFor, confirmations_of
 from facechain.consensus.enums_and_permissions import Kind
+from facechain.media.disclosure import read_disclosures
 from facechain.system.data_dir import DataDir, default_data_dir
 from facechain.system.files.temporary import temporary_folder
 from facechain.system.resources import open_files_max
@@ -576,7 +576,8 @@ class AsyncNodeClient:
         """
         confirmations = confirmations_of(wait, timeout_seconds)
         request = SubmitRequest(
-            disclose=disclosed_kinds(disclose) | disclosed_kinds("previews" if keep_references else ()),
+            disclose=read_disclosures(disclose, UsageError)
+            | read_disclosures("previews" if keep_references else ()),
             publish_labels=publish_labels,
             yes=yes,
             images=Path(images) if isinstance(images, os.PathLike) else images,
@@ -651,7 +652,7 @@ class AsyncNodeClient:
             network=self._trusted,
             data_dir=self._kept_files(),
             author=author or b"",
-            disclose=disclosed_kinds(disclose),
+            disclose=read_disclosures(disclose, UsageError),
         )
         folder, request = await read_version(
             self.api, self._outbox(), request, lambda given: in_thread(read_request, given, lambda *_: None)
@@ -675,7 +676,9 @@ class AsyncNodeClient:
         from facechain.client.submitting.resending import resume_batches
 
         confirmations = confirmations_of(wait, timeout_seconds)
-        submitter = replace(self._submitter(key, timeout_seconds), disclose=disclosed_kinds(disclose))
+        submitter = replace(
+            self._submitter(key, timeout_seconds), disclose=read_disclosures(disclose, UsageError)
+        )
         batches = resume_batches(submitter, wait=confirmations, author=key.public)
         resumed = [batch async for batch in batches]
         receipts = [batch.receipt for batch in resumed if batch.receipt is not None and batch.error is None]
@@ -713,7 +716,9 @@ class AsyncNodeClient:
         from facechain.client.submitting.uploads.copy_upload import upload_copy
 
         client, outbox = self.api.persistent(), self._outbox()
-        request = SubmitRequest(attach=attach, register=register, disclose=disclosed_kinds(disclose), yes=yes)
+        request = SubmitRequest(
+            attach=attach, register=register, disclose=read_disclosures(disclose, UsageError), yes=yes
+        )
         return await upload_copy(
             client,
             outbox,

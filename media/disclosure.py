@@ -4,10 +4,9 @@ The command's `--disclose KIND`, Python's `disclose=[...]` and the HTTP paramete
 `media.privacy.rules` has the rules for each.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import StrEnum
-from typing import Final, Literal, Self
+from typing import Final, Literal, NamedTuple, Self
 
 from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
@@ -42,29 +41,30 @@ class Disclosure(StrEnum):
     """A private run's evaluations and privacy reports, which its ε does not cover."""
 
 
-def read_disclosures(given: Iterable[str] | str) -> frozenset[Disclosure]:
-    """Parse the names of kinds, of which one text may list several with commas. Raise ValueError for an unknown one."""
+def read_disclosures(
+    given: Iterable[str] | str, error: Callable[[str], Exception] = ValueError
+) -> frozenset[Disclosure]:
+    """Parse the names of kinds, of which one text may list several with commas. Raise `error` for an unknown one."""
     texts = [given] if isinstance(given, str) else given
     names = {name.strip() for text in texts for name in text.split(",")} - {""}
     if unknown := names.difference(Disclosure):
-        raise ValueError(f"{min(unknown)[:40]!r} cannot be disclosed; the kinds are {', '.join(Disclosure)}")
+        raise error(f"{min(unknown)[:40]!r} cannot be disclosed; the kinds are {', '.join(Disclosure)}")
     return frozenset(map(Disclosure, names))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Refusal:
+class Refusal(NamedTuple):
     """What one rule holds against some images."""
 
-    reason: str = ""
-    """A sentence that names the files."""
     kind: Disclosure | None = None
     """None if nothing can allow it."""
+    reason: str = ""
+    """A sentence that names the files."""
+    safer_step: str | None = None
+    """Something that the author can do instead."""
     safer_option: str | None = None
     """A flag such as `--private`, with which nothing would be disclosed."""
-    safer_step: str | None = None
-    """Something else that the author can do instead."""
     change: Options | None = None
-    """The options with which the refused command takes that step, if it is a command that has them."""
+    """The options with which the refused command takes the safer step, if it is a command that has them."""
 
 
 def in_python(options: Options) -> str | None:
@@ -91,14 +91,12 @@ class PrivacyRefusedError(ReportedError):
     _disclosed: tuple[str, ...] = ()
 
     @classmethod
-    def of(
-        cls, refusals: Sequence[Refusal], kinds: Collection[Disclosure] = (), disclosed: Iterable[str] = ()
-    ) -> Self:
-        """Combine the refusals of images whose author has `disclosed` other kinds. `kinds` default to their own."""
+    def of(cls, refusals: Sequence[Refusal], disclosed: Iterable[str] = ()) -> Self:
+        """Combine the refusals of images whose author has `disclosed` other kinds."""
         refusals = [item for item in refusals if item.kind is None] or refusals
         reasons = "; and ".join(item.reason for item in refusals if item.reason)
         error = cls(f"nothing was {cls._undone}, because {reasons}")
-        error.kinds = tuple(dict.fromkeys(map(str, kinds or filter(None, (item.kind for item in refusals)))))
+        error.kinds = tuple(dict.fromkeys(str(item.kind) for item in refusals if item.kind))
         error._refusals, error._disclosed = tuple(refusals), tuple(disclosed)
         error.advice = error.ways_forward(cls._spell)
         return error
@@ -115,10 +113,9 @@ class PrivacyRefusedError(ReportedError):
         option = next((name for name in _STRICTEST_FIRST if name in options and None not in options), None)
         if safer := option and spell({option: None}):
             steps.append(Step("to keep the files from the public, ", safer))
-        override = self.kinds and spell({"--disclose": ",".join(sorted({*self._disclosed, *self.kinds}))})
-        return Plan(
-            *([first] if first else sorted(dict.fromkeys(steps), key=lambda step: step.command is None)),
-            Step("if you mean to disclose this permanently, ", override, kind=StepKind.REPEATS)
-            if override
-            else None,
-        )
+        ordered = [first] if first else sorted(dict.fromkeys(steps), key=lambda step: step.command is None)
+        kinds = ",".join(sorted({*self._disclosed, *self.kinds}))
+        if override := self.kinds and spell({"--disclose": kinds}):
+            last = Step("if you mean to disclose this permanently, ", override, kind=StepKind.REPEATS)
+            return Plan(*ordered, last)
+        return Plan(*ordered)

@@ -16,10 +16,7 @@ def _title(_context: click.Context, _option: click.Parameter, text: str | None) 
 
 
 def _kinds(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> frozenset[str]:
-    try:
-        return read_disclosures(texts)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
+    return read_disclosures(texts, click.BadParameter)
 
 
 disclose_option = click.option(

@@ -45,7 +45,6 @@ from .produce_progress import moving_bars
 from .producer_node import (
     Schedule,
     check_model,
-    check_version,
     open_delivery,
     run_rounds,
 )
@@ -175,13 +174,11 @@ def _produce_once(
     from facechain.gan.producing.folder import cluster_sizes
 
     with advising_commands():
-        _pass_gate_early(producer, target, out, submit=submit)
+        _pass_gate_early(producer, target, out, predecessor, submit=submit)
     said, mistakes = print_warnings(producer, out), few_faces_mistakes(producer.verdict)
     warnings, receipt = [*said, *(mistake.warning for mistake in mistakes)], None
     if submit and not out.exists():
         check_model(producer, target, ledger_key_info(target.data_dir, request.key_name).public)
-        if predecessor is not None:
-            check_version(producer, target, predecessor)
         warn_and_ask(mistakes, yes=request.yes)
         said += (mistake.warning for mistake in mistakes)
     elif not submit:  # the submission of a folder that is already written asks by itself
@@ -224,7 +221,7 @@ def _keep_producing(
     deliver = open_delivery(target, replace(request, yes=True), wait=wait) if submit else None
     try:
         with advising_commands(), until_stopped(), opening as producer:
-            _pass_gate_early(producer, target, None, submit=submit)
+            _pass_gate_early(producer, target, None, None, submit=submit)
             print_warnings(producer, out)
             warn_and_ask(few_faces_mistakes(producer.verdict), yes=request.yes or not submit)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
@@ -236,6 +233,7 @@ def _pass_gate_early(
     producer: Producer,
     target: SubmissionTarget,
     out: Path | None,
+    predecessor: bytes | None,
     *,
     submit: bool,
 ) -> None:
@@ -259,11 +257,12 @@ def _pass_gate_early(
         disclose=options.disclose,
         seed_commitment=seed_commitment(options.seed) if has_secret_seed and options.seed else None,
         is_seed_random=options.is_seed_random,
+        replaces=predecessor,
         private_generator=generator.digest
         if generator and options.publish_model and is_private(generator)
         else None,
     )
-    if has_secret_seed:
+    if has_secret_seed or predecessor is not None:
         target.ask(check)
     else:
         run_offline(check(None))

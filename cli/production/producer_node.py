@@ -15,7 +15,6 @@ from facechain.cli.common.durations import duration_seconds
 from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.options import Wait, add_options, bundle_options
 from facechain.cli.common.output import emit, say
-from facechain.cli.common.questions import advising_commands
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
     for_target,
@@ -168,21 +167,6 @@ def check_model(producer: Producer, target: SubmissionTarget, author: bytes) -> 
         model=statement or find_label(records, StageType.TRAINING),
     )
     target.ask(check)
-
-
-def check_version(producer: Producer, target: SubmissionTarget, predecessor: bytes) -> None:
-    """Refuse to generate a batch that could not replace `predecessor`."""
-    from facechain.client.submitting.gate.withheld import check_planned_version
-
-    check = partial(
-        check_planned_version,
-        outbox=target.outbox,
-        replaces=predecessor,
-        is_public=producer.options.public,
-        disclose=producer.options.disclose,
-    )
-    with advising_commands():
-        target.ask(check)
 
 
 def open_delivery(target: SubmissionTarget, request: SubmitRequest, *, wait: int) -> RoundDelivery:

@@ -13,7 +13,8 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, Final, Self
 from urllib.parse import quote
 
-from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError, UnreachableError
+from .failures import Failure, failure_of
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
 from .listing_responses import BatchImage, ImageStatus, RegisteredStep, statuses_of
 from .node_requests import (
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
 POLL_SECONDS: Final = 0.5
 LOOK_UPS_PER_REQUEST: Final = 1_000
 HASHES_PER_REQUEST: Final = 2**13
+HASHES_MIN: Final = 16
 JSON_HASH_BYTES: Final = 68
 """The size of a hash in a JSON list, with its quotation marks and separator."""
 
@@ -352,7 +354,9 @@ class NodeApi(NodeSession):
         async def ask(some: Sequence[bytes]) -> Iterable[ImageStatus]:
             content = {"hashes": [digest.hex() for digest in some]}
             answer = await self.call("POST", "/v1/look-ups", query={"brief": "true"}, content=content)
-            return statuses_of(some, Fields.of("images", answer))
+            if len(statuses := statuses_of(some, Fields.of("images", answer))) != len(some):
+                raise CheckFailedError(f"the node answered {len(statuses)} of {len(some)} look-ups")
+            return statuses
 
         if not digests:  # the caller learns whether the node has the route
             await ask(())
@@ -365,7 +369,7 @@ class NodeApi(NodeSession):
         most: int,
         hash_bytes: int,
     ) -> list[T]:
-        """Ask about at most `most` hashes at a time, or about fewer if a proxy limits the size of requests."""
+        """Ask about at most `most` hashes at a time, or fewer if a proxy or a breaking connection calls for that."""
         answers, start = list[T](), 0
         while some := digests[start : start + min(most, self.upload_size.most // hash_bytes)]:
             try:
@@ -374,6 +378,10 @@ class NodeApi(NodeSession):
             except NotANode as error:
                 if not self.upload_size.shrinks_after(error, len(some) * hash_bytes):
                     raise
+            except UnreachableError as error:
+                if failure_of(error) is not Failure.DROPPED or len(some) <= HASHES_MIN:
+                    raise
+                most = max(len(some) // 8, HASHES_MIN)
         return answers
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:

@@ -32,7 +32,6 @@ from facechain.client.base.errors import (
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
 from facechain.client.submitting.finality import wait_until_final
-from facechain.client.submitting.gate.refusal import disclosed_kinds
 from facechain.client.submitting.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox
@@ -41,6 +40,7 @@ from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, Wai
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.disclosure import read_disclosures
 from facechain.media.errors import (
     CertificateError,
     MarkError,
@@ -287,7 +287,7 @@ class AsyncMarkingClient:
                 watermark=watermark,
                 options=options,
                 idempotency_key=idempotency_key,
-                disclose=disclosed_kinds(disclose),
+                disclose=read_disclosures(disclose, UsageError),
             )
         task = asyncio.create_task(self._mark(parts, image, request))
         self._marking.add(task)

@@ -87,7 +87,7 @@ async def check_marked(
         author=author.key.public,
         network=author.network_id,
         publication=kind.publication,
-        uploads=is_published,
+        publishes_files=is_published,
         disclose=disclose,
         images=[
             (digest, file_hash(marked.data)) for digest in dict.fromkeys((marked.pixel_hash, original[0]))

@@ -96,7 +96,7 @@ async def likely_mistakes(
     """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
     found = _unprovable_portraits(folder)  # as it was read, because the draft adds stages
     folder, draft = await in_thread(draft_batch, outbox, folder, request)
-    judged = candidate or Candidate.of_folder(client, outbox, folder, draft, request.data_dir)
+    judged = candidate or Candidate.of(client, outbox, folder, draft, request.data_dir)
     erased: list[str] = []
     with suppress(ClientError):
         erased = erased_warnings(await judged.erasures(), is_key_known=bool(draft.author))

@@ -248,7 +248,7 @@ async def plan_batch(
     """Check a batch for a dry run, and summarise what submitting it would register. This works without a node."""
     folder, draft = draft_batch(outbox, folder, request)
     await check_planned_batch(client, outbox, draft, folder.records)
-    await try_gate(Candidate.of_folder(client, outbox, folder, draft, request.data_dir))
+    await try_gate(Candidate.of(client, outbox, folder, draft, request.data_dir))
     if client is not None:
         await check_sizes(client, draft, folder.large_files)
         if draft.author:

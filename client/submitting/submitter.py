@@ -133,7 +133,7 @@ class Submitter:
             lambda given: self.run_blocking(read_request, given, self.on_progress),
         )
         folder, draft = await self._draft(as_read, request)
-        candidate = Candidate.of_folder(self.client, self.outbox, folder, draft, request.data_dir)
+        candidate = Candidate.of(self.client, self.outbox, folder, draft, request.data_dir)
         clearance = await try_gate(candidate)  # 2
         if clearance is not None:
             await check_sizes(self.client, draft, folder.large_files)
@@ -336,10 +336,9 @@ class Submitter:
             return clearance
         draft = replace(saved, disclose=saved.disclose | self.disclose)
         planned = draft if upload is None else replace(draft, with_objects=upload)
-        if folder is None:
-            candidate = await in_thread(Candidate.of_saved, self.client, self.outbox, batch, planned)
-        else:
-            candidate = Candidate.of_folder(self.client, self.outbox, folder, planned, None)
+        candidate = await in_thread(
+            Candidate.of, self.client, self.outbox, batch if folder is None else folder, planned
+        )
         try:
             clearance = await pass_gate(candidate)
         except DisclosureRefusedError as error:

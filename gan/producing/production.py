@@ -104,10 +104,7 @@ def produce(
         raise ConfigError(
             f"the seed is {len(seed)} bytes long", advice=f"pass {SEED_BYTES} bytes, or any string"
         )
-    try:
-        disclosed = read_disclosures(disclose)
-    except ValueError as error:
-        raise ConfigError(str(error)) from error
+    disclosed = read_disclosures(disclose, ConfigError)
     restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
     options = BatchOptions(
         generator=None if generator is None else os.fspath(generator),

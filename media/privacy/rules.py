@@ -4,11 +4,10 @@ The answer does not depend on a terminal, and `--yes` does not change it. To add
 where it can be seen.
 """
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
-from typing import Final, NamedTuple, Self
+from typing import Final, Self
 
 from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -29,110 +28,101 @@ class Reach(Enum):
     """Those that make the files public."""
 
 
-class Rule(NamedTuple):
-    """What is refused, and what the author can do instead. The fields after `reason` are those of `Refusal`."""
-
-    kind: Disclosure | None
-    reach: Reach
-    reason: str
-    step: str
-    option: str | None = None
-    change: Options | None = None
-
-
 _MOVE: Final = "move those files out of the folder"
 _NO_MODEL: Final = "make a new batch without the generator's file"
 _WITHOUT_MODEL: Final[Options] = {"--publish-model": LEAVE_OUT}
 _NEW_SEED: Final = "generate the images again from a random seed, in a new folder"
 _REMAKE: Final = ", so anyone with the generator could make these private images"
+
+
 # fmt: off
-_METADATA: Final = Rule(
-    Disclosure.METADATA, Reach.FILES, "the files' metadata has {what} ({names})",
-    "remove that metadata from copies of the files, and submit those", "--unpublished")
-
-
 class Finding(StrEnum):
-    """Something private in a file or a batch, with its rule. Other private metadata has a phrase, such as "positions"."""
+    """Something private in a file or a batch, with its rule: where it is refused, and the template of that refusal."""
 
-    rule: Rule | None
+    reach: Reach | None
+    template: Refusal
 
-    def __new__(cls, name: str, rule: Rule | None = None) -> Self:
+    def __new__(cls, name: str, reach: Reach | None = None, template: Refusal | None = None) -> Self:
         finding = str.__new__(cls, name)
-        finding._value_, finding.rule = name, rule
+        finding._value_, finding.reach, finding.template = name, reach, template or Refusal()
         return finding
 
     PHOTOGRAPH = auto()
     """A file that says that a camera took it. That has no rule, because the author is asked about it."""
-    SHEET = auto(), Rule(None, Reach.ALL, "these are sheets of real faces: {names}", _MOVE)
-    CROPS = auto(), Rule(
-        Disclosure.CROPS, Reach.ALL, "{names} came from `facechain crop`, so those images show real people",
+    SHEET = auto(), Reach.ALL, Refusal(None, "these are sheets of real faces: {names}", _MOVE)
+    CROPS = auto(), Reach.ALL, Refusal(
+        Disclosure.CROPS, "{names} came from `facechain crop`, so those images show real people",
         "leave out the images of real people")
-    REAL_FACES = auto(), Rule(
-        Disclosure.CROPS, Reach.ALL,
+    REAL_FACES = auto(), Reach.ALL, Refusal(
+        Disclosure.CROPS,
         "these images show real people, as facechain knows from cropping, training or a comparison: {names}",
         "leave out the images of real people")
-    UNCHECKED = auto(), Rule(
-        Disclosure.CROPS, Reach.ALL, "{names} is gone, and its images were never checked for real faces",
+    UNCHECKED = auto(), Reach.ALL, Refusal(
+        Disclosure.CROPS, "{names} is gone, and its images were never checked for real faces",
         "restore it, or submit the images from where they are now")
-    PROMPTS = "prompts or workflows", Rule(
-        Disclosure.PROMPTS, Reach.FILES, "the files' metadata has {what} ({names})",
+    PROMPTS = "prompts or workflows", Reach.FILES, Refusal(
+        Disclosure.PROMPTS, "the files' metadata has {what} ({names})",
         "remove them from copies of the files, and submit those", "--unpublished")
-    UNFILTERED = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.NOT_PRIVATE,
+    METADATA = auto(), Reach.FILES, Refusal(
+        Disclosure.METADATA, "the files' metadata has {what} ({names})",
+        "remove that metadata from copies of the files, and submit those", "--unpublished")
+    """The rule for whatever is reported by a phrase of its own, such as "positions"."""
+    UNFILTERED = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.UNFILTERED,
         "the faces of {names} may be copies, since they were not compared with all the real faces that their "
         "generator learned without privacy",
         "make the faces with `produce` from the generator's run folder, which filters them", "--private")
-    UNRELIABLE = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.NOT_PRIVATE, f"for {{names}}, {UNRELIABLE_COMPARISON}",
+    UNRELIABLE = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.UNFILTERED, f"for {{names}}, {UNRELIABLE_COMPARISON}",
         "make a new batch with a --reference that is framed like the generated faces", "--private")
-    UNFILTERED_ATTACHMENT = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.FILES,
+    UNFILTERED_ATTACHMENT = auto(), Reach.FILES, Refusal(
+        Disclosure.UNFILTERED,
         "these attachments may be copies of the real faces that a generator learned without privacy, or can generate "
         "such copies: {names}", _MOVE)
-    PACKED_GENERATOR = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.FILES,
+    PACKED_GENERATOR = auto(), Reach.FILES, Refusal(
+        Disclosure.UNFILTERED,
         "these private generators are compressed or inside an archive, so facechain could not stop a later batch "
         "from revealing their training faces: {names}", "attach them unpacked")
-    REVEALING_MODEL = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.NOT_PRIVATE,
+    REVEALING_MODEL = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.UNFILTERED,
         "with the generator of {names}, anyone could make the faces that a release filter rejects",
         _NO_MODEL, change=_WITHOUT_MODEL)
-    EARLIER_GAPS = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.NOT_PRIVATE,
+    EARLIER_GAPS = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.UNFILTERED,
         "{names} was filtered against this private generator's own data, so anyone with the generator could make the "
         "rejected faces, which resemble real people", _NO_MODEL, change=_WITHOUT_MODEL)
-    NEW_GAPS = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.NOT_PRIVATE,
+    NEW_GAPS = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.UNFILTERED,
         "{names} may have been filtered against its private generator's own data, and that generator is public, so "
         "anyone could make the rejected faces", "make a new batch without a reference",
         change={"--reference": LEAVE_OUT})
-    WEAK_FOR_PEOPLE = auto(), Rule(
-        Disclosure.UNFILTERED, Reach.NOT_PRIVATE,
+    WEAK_FOR_PEOPLE = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.UNFILTERED,
         "the generator of {names} does not protect people with many training images, whose ε exceeds 100. To publish "
         "a generator, train it with --dp-unit identity", _NO_MODEL, change=_WITHOUT_MODEL)
-    MEASURED_FILES = auto(), Rule(
-        Disclosure.MEASUREMENTS, Reach.FILES,
+    MEASURED_FILES = auto(), Reach.FILES, Refusal(
+        Disclosure.MEASUREMENTS,
         "these attachments have figures that were measured on a private run's real faces without noise, which its ε "
         "does not cover: {names}", "move them out of the folder, together with the evaluations and reports beside them")
-    MEASURED_STAGES = auto(), Rule(
-        Disclosure.MEASUREMENTS, Reach.ALL,
+    MEASURED_STAGES = auto(), Reach.ALL, Refusal(
+        Disclosure.MEASUREMENTS,
         "the batch's records have figures that were measured on a private run's real faces without noise, which its "
         "ε does not cover: {names}", "make the batch again in a new folder, which leaves them out")
-    TYPED_SEED = auto(), Rule(
-        Disclosure.SEED, Reach.PRIVATE, f"the seed of {{names}} was typed and does not look random{_REMAKE}",
+    TYPED_SEED = auto(), Reach.PRIVATE, Refusal(
+        Disclosure.SEED, f"the seed of {{names}} was typed and does not look random{_REMAKE}",
         _NEW_SEED, change={"--seed": LEAVE_OUT})
-    PUBLIC_SEED = auto(), Rule(
-        Disclosure.SEED, Reach.PRIVATE, f"the seed of {{names}} is already public{_REMAKE}",
+    PUBLIC_SEED = auto(), Reach.PRIVATE, Refusal(
+        Disclosure.SEED, f"the seed of {{names}} is already public{_REMAKE}",
         _NEW_SEED, change={"--seed": LEAVE_OUT, "--first": LEAVE_OUT})
-    SHARED_SEED = auto(), Rule(
-        Disclosure.SEED, Reach.NOT_PRIVATE,
+    SHARED_SEED = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.SEED,
         "the batch's seed would let anyone with the generator make the images of another private batch: {names}",
         "keep this batch private until you can publish both", "--private")
-    WITHHELD = auto(), Rule(
-        Disclosure.WITHHELD, Reach.NOT_PRIVATE, "these images would become more public: {names}",
+    WITHHELD = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.WITHHELD, "these images would become more public: {names}",
         "leave those images out")
-    WITHHELD_VERSION = auto(), Rule(
-        Disclosure.WITHHELD, Reach.NOT_PRIVATE, "{names}, which makes it more public", "")
+    WITHHELD_VERSION = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.WITHHELD, "{names}, which makes it more public", None, "--private")
 # fmt: on
 
 
@@ -155,7 +145,7 @@ class Facts:
 
 def refusals(facts: Facts, disclosed: Collection[str]) -> list[Refusal]:
     """Apply every rule that the author has not waived."""
-    applies = {
+    applies: Mapping[Reach | None, bool] = {
         Reach.ALL: True,
         Reach.PRIVATE: facts.publication is Publication.PRIVATE,
         Reach.NOT_PRIVATE: facts.publication is not Publication.PRIVATE,
@@ -163,15 +153,15 @@ def refusals(facts: Facts, disclosed: Collection[str]) -> list[Refusal]:
     }
     refused = []
     for what, names in facts.found.items():
-        rule = Finding(what).rule if what in Finding else _METADATA
-        if not names or rule is None or rule.kind in disclosed or not applies[rule.reach]:
+        finding = Finding(what) if what in Finding else Finding.METADATA
+        rule, detail = finding.template, facts.details.get(what, Refusal())
+        if not names or rule.kind in disclosed or not applies.get(finding.reach):
             continue
-        detail = facts.details.get(what, Refusal())
         reason = rule.reason.format(what=what, names=join_names(names)) + detail.reason
-        option = detail.safer_option or rule.option
+        option = detail.safer_option or rule.safer_option
         option = option if facts.can_be_withheld or option == "--no-objects" else None
-        advice = detail if detail.safer_step else Refusal(safer_step=rule.step, change=rule.change)
-        refused.append(replace(advice, kind=rule.kind, reason=reason, safer_option=option))
+        advice = detail if detail.safer_step else rule
+        refused.append(advice._replace(kind=rule.kind, reason=reason, safer_option=option))
     return refused
 
 
@@ -202,15 +192,12 @@ def with_known(found: Findings, known: Iterable[tuple[str, Known]]) -> Findings:
     A filter that an image has passed since clears its label. Where a file or a record already names the cause, the
     index need not repeat it.
     """
-    remembered, filtered = defaultdict[str, list[str]](list), set[str]()
-    for name, image in known:
-        if image.is_sheet:
-            remembered[Finding.SHEET].append(name)
-        if image.is_real and not found.get(Finding.CROPS):
-            remembered[Finding.REAL_FACES].append(name)
-        if image.unfiltered_data:
-            remembered[Finding.UNFILTERED].append(name)
-        if image.is_filtered:
-            filtered.add(name)
+    known = list(known)
+    remembered: Findings = {
+        Finding.SHEET: [name for name, image in known if image.is_sheet],
+        Finding.REAL_FACES: [name for name, image in known if image.is_real and not found.get(Finding.CROPS)],
+        Finding.UNFILTERED: [name for name, image in known if image.unfiltered_data],
+    }
+    filtered = {name for name, image in known if image.is_filtered}
     labelled = [name for name in found.get(Finding.UNFILTERED, ()) if name not in filtered]
     return merged({**found, Finding.UNFILTERED: labelled}, remembered)

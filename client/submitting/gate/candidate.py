@@ -1,30 +1,23 @@
 """Defines `Candidate`, the images that the gate is asked about, and finds what is known about them."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
-from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
-from facechain.client.base.failures import Failure, failure_of
+from facechain.client.base.errors import ClientError
 from facechain.client.base.listing_responses import ImageStatus
-from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, NodeApi
+from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.batch_reader import BatchFolder, read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
-from facechain.client.submitting.checks.erased_pixels import (
-    ErasedFile,
-    ErasedImages,
-    find_erased,
-    unconfirmed_erasures,
-)
+from facechain.client.submitting.checks.erased_pixels import ErasedImages, find_erased, unconfirmed_erasures
 from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
-from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.media.dataset.batch_file import FILE_BYTES_MAX
+from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.disclosure import Disclosure
@@ -33,8 +26,6 @@ from facechain.media.privacy.image_index import Known
 from facechain.media.privacy.rules import Finding
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import ExplainedError
-
-LOOK_UPS_MIN: Final = 16
 
 
 @dataclass(kw_only=True)
@@ -47,7 +38,7 @@ class Candidate:
     author: bytes
     network: bytes | None
     publication: Publication
-    uploads: bool
+    publishes_files: bool
     disclose: Collection[str]
     images: Sequence[tuple[bytes, bytes]]
     """The pixel hash and the file hash of each image that is registered."""
@@ -58,51 +49,42 @@ class Candidate:
     """The batch's description, if the images are a batch of this data directory."""
     records: Records = field(default_factory=lambda: Records(b""))
     """The records of that batch."""
-    _waiting: Mapping[bytes, ErasedFile] = field(default_factory=dict, init=False)
-    """The files whose erasure was still in no block just before `statuses` asked the node."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
-    _erasures: ErasedImages | None = field(default=None, init=False)
+    _erasures: ErasedImages = field(default=ErasedImages(), init=False)
 
     @classmethod
-    def of_folder(
+    def of(
         cls,
         client: NodeApi | None,
         outbox: Outbox,
-        folder: BatchFolder,
+        batch: BatchFolder | OutboxBatch,
         draft: Draft,
-        data_dir: DataDir | None,
+        data_dir: DataDir | None = None,
     ) -> Candidate:
-        """Describe a batch that was just read. The outbox of `data_dir` counts too, if `outbox` is elsewhere."""
+        """Describe a batch that was just read, or a saved one, whose files are read again if they are still there.
+
+        The outbox of `data_dir` counts too, if `outbox` is elsewhere.
+        """
         own = [] if data_dir is None or Outbox.of(data_dir).root == outbox.root else [Outbox.of(data_dir)]
-        describe = lambda at: folder.describe(folder.names[at])  # noqa: E731
-        return cls._of(client, [outbox, *own], draft, folder.records, describe, folder.content)
-
-    @classmethod
-    def of_saved(cls, client: NodeApi, outbox: Outbox, batch: OutboxBatch, draft: Draft) -> Candidate:
-        """Describe a batch in the outbox. This reads its files again, as far as they are still there."""
-        records, listed, content = batch.records(), batch.file_list(), PrivateContent()
-        if draft.folder is not None:
-            attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
-            content = search_files(draft.folder, set(records.file_hashes()), attached)
-        # A generator's own output has no crops, and files that must be uploaded have their own check.
-        elif not (draft.is_list or draft.micro_batch or draft.uploads_files) and batch.predates_gate():
-            content = PrivateContent(found={Finding.UNCHECKED: [draft.source]})
-        return cls._of(
-            client, [outbox], draft, records, lambda at: f"image {at + 1} of {draft.source}", content
-        )
-
-    @classmethod
-    def _of(  # noqa: PLR0917
-        cls, client: NodeApi | None, outboxes: Sequence[Outbox], draft: Draft, records: Records,
-        describe: Callable[[int], str], content: PrivateContent,
-    ) -> Candidate:  # fmt: skip
+        if isinstance(batch, BatchFolder):
+            records, content = batch.records, batch.content
+            describe = lambda at: batch.describe(batch.names[at])  # noqa: E731
+        else:
+            records, listed, content = batch.records(), batch.file_list(), PrivateContent()
+            describe = lambda at: f"image {at + 1} of {draft.source}"  # noqa: E731
+            if draft.folder is not None:
+                attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
+                content = search_files(draft.folder, set(records.file_hashes()), attached)
+            # A generator's own output has no crops, and files that must be uploaded have their own check.
+            elif not (draft.is_list or draft.micro_batch or draft.uploads_files) and batch.predates_gate():
+                content = PrivateContent(found={Finding.UNCHECKED: [draft.source]})
         return cls(
             client=client,
-            outboxes=outboxes,
+            outboxes=[outbox, *own],
             author=draft.author,
             network=draft.network,
             publication=draft.publication,
-            uploads=draft.with_objects,
+            publishes_files=draft.with_objects and draft.publication is Publication.PUBLISHED,
             disclose=draft.disclose,
             images=list(zip(records.pixel_hashes(), records.file_hashes(), strict=True)),
             describe=describe,
@@ -110,10 +92,6 @@ class Candidate:
             draft=draft,
             records=records,
         )
-
-    @property
-    def publishes_files(self) -> bool:
-        return self.publication is Publication.PUBLISHED and self.uploads
 
     @cached_property
     def indexes(self) -> list[BatchIndex]:
@@ -145,9 +123,8 @@ class Candidate:
         if self.draft is None or (folder := self.draft.folder) is None:
             return {}
         for name in (BATCH_FILE, STAGE_FILE):
-            with suppress(ExplainedError, ClientError, OSError, ValueError):
-                if isinstance(content := parse_json(read_produced_file(folder, name, FILE_BYTES_MAX)), dict):
-                    return content
+            with suppress(ExplainedError, ClientError, OSError):
+                return parse_batch_file(read_produced_file(folder, name, FILE_BYTES_MAX), name).content
         return {}
 
     @cached_property
@@ -171,59 +148,45 @@ class Candidate:
 
     def is_covered_by(self, batch: OutboxBatch, draft: Draft) -> bool:
         """Return whether an earlier batch has made its images as public as this one would, on the same network."""
-        if not batch.is_signed or not self.is_on_network_of(draft):
-            return False
-        if draft.publication.openness < self.publication.openness:
+        if not batch.is_signed or not self.is_on_network_of(draft) or self.exceeds(draft.publication):
             return False
         return not (self.publishes_files and is_kept_back(batch))
+
+    def exceeds(self, level: Publication) -> bool:
+        return level.openness < self.publication.openness
 
     def is_on_network_of(self, draft: Draft) -> bool:
         return self.network in {None, draft.network}
 
     async def statuses(self, client: NodeApi) -> Sequence[ImageStatus]:
-        """Return what the node knows about each of `shown`. It is asked only once."""
+        """Return what the node knows about each of `shown`, and note their erasures. It is asked only once."""
         if self._statuses is None:
             # In this order, an erasure that is mined between the two requests is still seen.
-            self._waiting = await unconfirmed_erasures(client, self.outboxes[0])
-            self._statuses = await _look_up(client, [digest for _, digest in self.shown])
+            waiting = await unconfirmed_erasures(client, self.outboxes[0])
+            found = await client.find([digest for _, digest in self.shown])
+            if self.publication is Publication.PUBLISHED or self._is_encrypted:
+                is_produced = self.draft is not None and bool(generation_of(self.draft))
+                self._erasures = await find_erased(
+                    client,
+                    self.author,
+                    None if self._is_encrypted else [self._with_attached[at][1] for at, _ in self.shown],
+                    found=found,
+                    waiting=waiting,
+                    describe=lambda at: self.name_of(self.shown[at][0]),
+                    was_withheld=is_produced and Disclosure.WITHHELD in self.disclose,
+                )
+            self._statuses = found
         return self._statuses
 
+    @property
+    def _is_encrypted(self) -> bool:
+        return self.draft is not None and self.draft.is_encrypted
+
     async def erasures(self) -> ErasedImages:
-        """Return the images that an earlier erasure covers. The node is asked only once."""
-        client, is_encrypted = self.client, self.draft is not None and self.draft.is_encrypted
-        if client is None or not (self.publication is Publication.PUBLISHED or is_encrypted):
-            return ErasedImages()
-        if self._erasures is None:
-            found = await self.statuses(client)
-            is_produced = self.draft is not None and bool(generation_of(self.draft))
-            self._erasures = await find_erased(
-                client,
-                self.author,
-                None if is_encrypted else [self._with_attached[at][1] for at, _ in self.shown],
-                found=found,
-                waiting=self._waiting,
-                describe=lambda at: self.name_of(self.shown[at][0]),
-                was_withheld=is_produced and Disclosure.WITHHELD in self.disclose,
-            )
+        """Return the images that an earlier erasure covers."""
+        if self.client is not None and (self.publication is Publication.PUBLISHED or self._is_encrypted):
+            await self.statuses(self.client)
         return self._erasures
-
-
-async def _look_up(client: NodeApi, hashes: Sequence[bytes]) -> list[ImageStatus]:
-    """Look up hashes in bulk, in smaller requests if the line does not last for a large one."""
-    found, size = list[ImageStatus](), LOOK_UPS_PER_REQUEST
-    while len(found) < len(hashes):
-        some = hashes[len(found) : len(found) + size]
-        try:
-            answer = await client.find(some)
-        except UnreachableError as error:
-            if failure_of(error) is not Failure.DROPPED or len(some) <= LOOK_UPS_MIN:
-                raise
-            size = max(len(some) // 8, LOOK_UPS_MIN)
-            continue
-        if len(answer) != len(some):
-            raise CheckFailedError(f"the node answered {len(answer)} of {len(some)} look-ups")
-        found += answer
-    return found
 
 
 def is_kept_back(batch: OutboxBatch) -> bool:

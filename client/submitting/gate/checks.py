@@ -6,13 +6,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError
+from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.private_content import search_files
 from facechain.client.submitting.batch_parts import registered_records
 from facechain.client.submitting.checks.erased_pixels import ANOTHER_KEY, barred_reason
 from facechain.client.submitting.outbox.batch_index import BatchIndex, IndexDamagedError
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+from facechain.client.submitting.replaced_version import find_earlier
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.uploads.copied_batches import CopiedBatch
 from facechain.consensus.base.steps import Command, Step
@@ -23,11 +24,10 @@ from facechain.media.privacy.rules import Facts, Finding, merged, refusals, with
 from facechain.system.command_lines import join_words
 
 from .candidate import Candidate, is_kept_back
-from .guessable_seeds import in_seed, seed_finding
 from .refusal import DisclosureRefusedError, PixelsErasedError
-from .shared_seeds import in_shared_seed
+from .seeds import in_seed, seed_finding
 from .training_faces import filtering_advice, in_generator, in_private_generators
-from .withheld import in_version, in_withheld
+from .withheld import compare_version, in_version, in_withheld
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +62,6 @@ async def pass_gate(batch: Candidate) -> Clearance:
     refused = refusals(facts, waived)
     asking = (
         (Disclosure.SEED, in_seed),
-        (Disclosure.SEED, in_shared_seed),
         (Disclosure.WITHHELD, in_withheld),
         (Disclosure.WITHHELD, in_version),
     )
@@ -107,7 +106,7 @@ async def check_first_upload(
         author=batch.author,
         network=draft.network if draft else None,
         publication=Publication.PUBLISHED,
-        uploads=True,
+        publishes_files=True,
         disclose=request.disclose.union(draft.disclose if draft else ()),
         images=list(zip(records.pixel_hashes(), records.file_hashes(), strict=True)),
         describe=lambda at: f"image {at + 1} of {path}",
@@ -126,19 +125,28 @@ async def check_planned(
     seed_commitment: bytes | None = None,
     is_seed_random: bool = True,
     private_generator: bytes | None = None,
+    replaces: bytes | None = None,
 ) -> None:
     """Raise DisclosureRefusedError if the gate is certain to refuse a planned batch, whose producer knows `facts`.
 
     `seed_commitment` is given for a private batch with a typed seed, and `private_generator` if that is published.
     """
-    found, indexes = dict(facts.found), [BatchIndex(outbox)]
+    found, details, indexes = dict(facts.found), dict(facts.details), [BatchIndex(outbox)]
     if private_generator is not None:
         found |= merged(in_private_generators(indexes, [private_generator], "this batch"))
     if seed_commitment is not None:
         with suppress(ClientError):  # the gate asks again
             if what := await seed_finding(client, indexes, seed_commitment, is_typed=not is_seed_random):
                 found[what] = ["this batch"]
-    if refused := refusals(replace(facts, found=found), disclose):
+    if replaces is not None:
+        with suppress(UnreachableError):  # the submission asks again
+            earlier = await find_earlier(client, outbox, replaces)
+            earlier.check_form(is_folder=False)
+            version = await compare_version(client, earlier, facts.publication, publishes_files=False)
+            found |= version.found
+            if earlier.publication is Publication.PRIVATE:  # `produce` lacks --unpublished
+                details |= version.details
+    if refused := refusals(replace(facts, found=found, details=details), disclose):
         raise DisclosureRefusedError.of(refused, disclosed=disclose)
 
 

@@ -1,9 +1,7 @@
 """Defines the errors with which the client refuses a batch."""
 
-from collections.abc import Iterable
-
-from facechain.client.base.errors import RefusedError, UsageError
-from facechain.media.disclosure import Disclosure, PrivacyRefusedError, read_disclosures
+from facechain.client.base.errors import RefusedError
+from facechain.media.disclosure import PrivacyRefusedError
 
 
 class DisclosureRefusedError(RefusedError, PrivacyRefusedError):
@@ -24,11 +22,3 @@ class NotConfirmedError(RefusedError):
     """A batch looks like a mistake, and nobody could be asked about it."""
 
     code: str = "not-confirmed"
-
-
-def disclosed_kinds(given: Iterable[str] | str) -> frozenset[Disclosure]:
-    """Parse a program's argument `disclose`. Raises UsageError."""
-    try:
-        return read_disclosures(given)
-    except ValueError as error:
-        raise UsageError(str(error)) from error

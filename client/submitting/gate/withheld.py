@@ -6,13 +6,13 @@ predecessors. This guards against the author's own mistakes, so the node's answe
 """
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, UnreachableError
+from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError
 from facechain.client.base.listing_responses import ImageStatus
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.batch_parts import registered_records
@@ -25,10 +25,9 @@ from facechain.client.submitting.replaced_version import EarlierVersion, find_ea
 from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.disclosure import Disclosure, Refusal
-from facechain.media.privacy.rules import Facts, Finding, refusals
+from facechain.media.privacy.rules import Facts, Finding
 
 from .candidate import Candidate, is_kept_back
-from .refusal import DisclosureRefusedError
 
 _OPTIONS: Final = {"encrypted": "--encrypt", "private": "--private", "unpublished": "--unpublished"}
 """The option for each way of withholding an image."""
@@ -38,10 +37,12 @@ _LEVELS: Final = {FileState.PRIVATE: Publication.PRIVATE, FileState.UNPUBLISHED:
 async def in_withheld(batch: Candidate) -> Facts:
     if batch.publication is Publication.PRIVATE:
         return Facts()
-    withheld, public = await in_thread(_in_outbox, batch)
+    search = _Search(batch, frozenset(digest for _, digest in batch.shown))
+    withheld, public = search.withheld, search.public
+    await in_thread(search.read_outbox)
     if batch.client is not None:
         try:
-            await _NodeSearch(batch.client, batch, withheld, public).run()
+            await search.ask_node(batch.client)
         except ClientError:
             if withheld.keys() <= public:
                 raise
@@ -61,118 +62,79 @@ async def in_withheld(batch: Candidate) -> Facts:
     )
 
 
-def _in_outbox(batch: Candidate) -> tuple[dict[bytes, str], set[bytes]]:
-    """Return how this data directory has withheld the batch's images, and which of them it has published since."""
-    withheld, public = dict[bytes, str](), set[bytes]()
-    level, pixels = batch.publication.openness, frozenset(digest for _, digest in batch.shown)
-    for outbox in batch.outboxes:
-        for digest, queued in queued_levels(shared_outbox(outbox.root), list(pixels)):
-            if queued.openness < level:
-                withheld[digest] = min(queued.value, withheld.get(digest, queued.value))
-            else:
-                public.add(digest)
-    for saved, draft in batch.earlier:
-        with suppress(CheckFailedError, OSError):
-            if draft.publication.openness < level:
-                was = "encrypted" if draft.is_encrypted else draft.publication.value
-                for digest in pixels.intersection(saved.records().pixel_hashes()):
-                    withheld[digest] = min(was, withheld.get(digest, was))
-    for saved, draft in batch.earlier if withheld else ():
-        with suppress(CheckFailedError, OSError):
-            if batch.is_covered_by(saved, draft) and saved.batch_id() is not None:
-                public.update(pixels.intersection(saved.records().pixel_hashes()))
-    return withheld, public
-
-
 @dataclass(slots=True)
-class _NodeSearch:
-    """Adds to `withheld` and `public` what a node knows.
+class _Search:
+    """Finds how each of `pixels` was `withheld`, and which are already as `public` as the candidate would make them."""
 
-    One bulk request settles nearly all images. For those with several registrations, each registering statement is
-    downloaded once.
-    """
-
-    client: NodeApi
     batch: Candidate
-    withheld: dict[bytes, str]
-    public: set[bytes]
-    _keys: set[bytes] = field(default_factory=set)
-    _claims_seen: Counter[bytes] = field(default_factory=Counter)
-    _parts_seen: set[bytes] = field(default_factory=set)
+    pixels: frozenset[bytes]
+    withheld: dict[bytes, str] = field(default_factory=dict)
+    public: set[bytes] = field(default_factory=set)
 
-    async def run(self) -> None:
-        registered = [image for image in await self.batch.statuses(self.client) if image.claims]
-        if registered and (author := self.batch.author):
-            self._keys = {author, *await predecessors(self.client, author)}
+    def _note(
+        self, images: Iterable[bytes], level: Publication, *, is_own: bool = True, how: str = ""
+    ) -> None:
+        for digest in self.pixels.intersection(images):
+            if not self.batch.exceeds(level):
+                self.public.add(digest)
+            elif is_own:
+                self.withheld[digest] = min(was := how or level.value, self.withheld.get(digest, was))
+
+    def read_outbox(self) -> None:
+        for outbox in self.batch.outboxes:
+            for digest, level in queued_levels(shared_outbox(outbox.root), list(self.pixels)):
+                self._note([digest], level)
+        for saved, draft in sorted(self.batch.earlier, key=lambda earlier: earlier[1].publication.openness):
+            with suppress(CheckFailedError, OSError):
+                clears = self.withheld and self.batch.is_covered_by(saved, draft) and saved.batch_id()
+                if self.batch.exceeds(draft.publication) or clears:
+                    how = "encrypted" if draft.is_encrypted else ""
+                    self._note(saved.records().pixel_hashes(), draft.publication, how=how)
+
+    async def ask_node(self, client: NodeApi) -> None:
+        """Settle nearly all images with one bulk request. For the others, download each registering statement once."""
+        author, claims, parts = self.batch.author, Counter[bytes](), set[bytes]()
+        registered = [image for image in await self.batch.statuses(client) if image.claims]
+        keys = {author, *await predecessors(client, author)} if registered and author else set()
         for image in registered:
-            is_open = image.hash not in self.public and not self._is_settled(image)
-            if is_open and self._claims_seen[image.hash] < image.claims:
-                await self._read_claims(image.hash)
+            is_settled = image.hash in self.public or self._is_settled(image, keys)
+            if is_settled or claims[image.hash] >= image.claims:
+                continue
+            for claim in await client.registrations(image.hash):
+                if claim.batch is not None and claim.batch not in parts:
+                    parts.add(claim.batch)
+                    claims.update(await self._read_part(client, claim.batch, is_own=claim.author in keys))
 
-    def _is_settled(self, image: ImageStatus) -> bool:
+    def _is_settled(self, image: ImageStatus, keys: Collection[bytes]) -> bool:
         """Judge an image by its oldest registration, if that is enough."""
         if image.file_state is FileState.PUBLISHED:
             return image.hash not in self.withheld
-        level = None if image.file_state is None else _LEVELS.get(image.file_state)
-        if level is None:
+        if image.file_state not in _LEVELS:
             return image.claims == 1 and image.file_state is None  # the node has pruned it
-        if level.openness >= self.batch.publication.openness:
-            self.public.add(image.hash)
-            return True
-        if image.file_author in self._keys:
-            self.withheld.setdefault(image.hash, level.value)
-        return image.claims == 1
+        self._note([image.hash], _LEVELS[image.file_state], is_own=image.file_author in keys)
+        return image.hash in self.public or image.claims == 1
 
-    async def _read_claims(self, pixel_hash: bytes) -> None:
-        for claim in await self.client.registrations(pixel_hash):
-            if claim.batch is None or claim.batch in self._parts_seen:
-                continue
-            self._parts_seen.add(claim.batch)
-            header = (await self.client.statement(claim.batch)).content.get("batch") or {}
-            level = await publication_of(self.client, header)
-            records = await registered_records(self.client, claim.batch)
-            self._claims_seen.update(records.pixel_hashes())
-            if level.openness >= self.batch.publication.openness:
-                self.public.update(await self._shown(records))
-            elif claim.author in self._keys:
-                own = {digest for _, digest in self.batch.shown}.intersection(records.pixel_hashes())
-                self.withheld.update(dict.fromkeys(own - self.withheld.keys(), level.value))
-
-    async def _shown(self, records: Records) -> list[bytes]:
-        """Return the images of a public statement, without those whose files this batch would be the first to upload."""
-        missing = frozenset[bytes]()
-        if self.batch.publishes_files:
-            missing = await self.client.missing_objects(list(records.file_hashes()))
-        return [record.pixel_hash for record in records if record.file_hash not in missing]
+    async def _read_part(self, client: NodeApi, part: bytes, *, is_own: bool) -> Iterable[bytes]:
+        """Note a statement's images, and return them. One whose file was never uploaded does not count as public."""
+        level = await publication_of(client, (await client.statement(part)).content.get("batch") or {})
+        records, missing = await registered_records(client, part), frozenset[bytes]()
+        if self.batch.publishes_files and not self.batch.exceeds(level):
+            missing = await client.missing_objects(list(records.file_hashes()))
+        images = (record.pixel_hash for record in records if record.file_hash not in missing)
+        self._note(images, level, is_own=is_own)
+        return records.pixel_hashes()
 
 
 async def in_version(batch: Candidate) -> Facts:
     if batch.draft is None or batch.draft.replaces is None:
         return Facts()
     earlier = await find_earlier(batch.client, batch.outboxes[0], batch.draft.replaces)
-    return await _compare_version(
+    return await compare_version(
         batch.client, earlier, batch.publication, publishes_files=batch.publishes_files
     )
 
 
-async def check_planned_version(
-    client: NodeApi, *, outbox: Outbox, replaces: bytes, is_public: bool, disclose: Collection[str]
-) -> None:
-    """Refuse a planned batch that would replace a published folder, or be more public than its predecessor."""
-    try:
-        earlier = await find_earlier(client, outbox, replaces)
-    except UnreachableError:  # the submission asks again
-        return
-    earlier.check_form(is_folder=False)
-    if is_public:
-        facts = await _compare_version(client, earlier, Publication.PUBLISHED, publishes_files=False)
-        for refusal in refusals(facts, disclose):
-            if refusal.safer_option == "--unpublished":  # a produced batch cannot be that
-                refusal = replace(refusal, safer_option="--private")  # noqa: PLW2901
-            raise DisclosureRefusedError.of([refusal], disclosed=disclose)
-
-
-async def _compare_version(
+async def compare_version(
     client: NodeApi | None, earlier: EarlierVersion, planned: Publication, *, publishes_files: bool
 ) -> Facts:
     """Return the finding against a version that would show more than `earlier` does, whichever images it has."""
@@ -195,10 +157,9 @@ async def _is_off_node(client: NodeApi | None, saved: OutboxBatch) -> bool:
     if not await in_thread(is_kept_back, saved) or (await in_thread(saved.draft)).can_regenerate:
         return False
     files = list((await in_thread(saved.records)).file_hashes())
-    try:
+    with suppress(NotFoundError):  # a node that stores no images will not get these either
         return client is None or bool(await client.missing_objects(files))
-    except NotFoundError:  # the node stores no images, so it will not get these either
-        return False
+    return False
 
 
 def replace_more_public_drafts(outbox: Outbox, draft: Draft, records: Records) -> None:

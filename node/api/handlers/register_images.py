@@ -4,6 +4,7 @@ The node signs with the key attached to the client's token. This module only che
 concurrency. A separate service, the `Registrar`, builds and submits the batch.
 """
 
+from functools import partial
 from typing import Final
 
 from aiohttp import web
@@ -62,10 +63,7 @@ async def post_images(request: web.Request) -> web.Response:
 
 def disclosed_in(request: web.Request) -> frozenset[str]:
     """Return the kinds in a request's parameter `disclose`, which may be repeated."""
-    try:
-        return read_disclosures(request.query.getall(DISCLOSE.name, []))
-    except ValueError as error:
-        raise ApiProblem(400, "bad-request", str(error)) from error
+    return read_disclosures(request.query.getall(DISCLOSE.name, []), partial(ApiProblem, 400, "bad-request"))
 
 
 def sender_of(request: web.Request) -> RegistrationCredentials:

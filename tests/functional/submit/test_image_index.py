@@ -54,14 +54,14 @@ def test_the_index_catches_up_with_an_outbox_that_it_has_not_seen(typed, data_di
         file.write_bytes(older)
     elif index != "missing":
         file.symlink_to("/dev/null/unwritable")
-    monkeypatch.setattr("facechain.client.submitting.gate.withheld._NodeSearch.run", nothing)
+    monkeypatch.setattr("facechain.client.submitting.gate.withheld._Search.ask_node", nothing)
     assert "submitted as private" in words(
         typed(*submit(shutil.copytree("secret", "copy"), "--dry-run"), code=5)
     )
     typed(*submit(write_tree("honest", {"a.png": image(3)}), "--dry-run"))
 
 
-async def nothing(_):
+async def nothing(*_):
     """Stand in for the search at the node, so that only the data directory knows the image."""
 
 
