@@ -407,3 +407,14 @@ def test_a_typed_seed_is_known_where_the_images_have_no_generation_stage(lab, wa
     assert command(*last, "--private", *SIGNED)[0] == code
     if code:
         must(*last, "--private", *SIGNED, "--disclose", "seed")
+
+
+@pytest.mark.parametrize(
+    "earlier, safer", [("--unpublished", "--private"), ("--private", "--private"), ("--encrypt", "--encrypt")]
+)
+def test_a_more_public_version_is_refused_before_anything_is_generated(lab, capsys, earlier, safer):
+    write_tree("ours", {"1.png": image(1)})
+    code, err = command(*PRODUCE, "--replaces", output(capsys, *SUBMIT, earlier)["batch"])
+    assert code == 5
+    assert advised(err)[0][-1] == safer
+    assert not Path("batch").exists()
