@@ -4,7 +4,7 @@ The command's `--disclose KIND`, Python's `disclose=[...]` and the HTTP paramete
 `media.privacy.rules` has the rules for each.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Final, Literal, NamedTuple, Self
 
@@ -91,12 +91,14 @@ class PrivacyRefusedError(ReportedError):
     _disclosed: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, refusals: Sequence[Refusal], disclosed: Iterable[str] = ()) -> Self:
-        """Combine the refusals of images whose author has `disclosed` other kinds."""
+    def of(
+        cls, refusals: Sequence[Refusal], kinds: Collection[Disclosure] = (), disclosed: Iterable[str] = ()
+    ) -> Self:
+        """Combine the refusals of images whose author has `disclosed` other kinds. `kinds` default to their own."""
         refusals = [item for item in refusals if item.kind is None] or refusals
         reasons = "; and ".join(item.reason for item in refusals if item.reason)
         error = cls(f"nothing was {cls._undone}, because {reasons}")
-        error.kinds = tuple(dict.fromkeys(str(item.kind) for item in refusals if item.kind))
+        error.kinds = tuple(dict.fromkeys(map(str, kinds or filter(None, (item.kind for item in refusals)))))
         error._refusals, error._disclosed = tuple(refusals), tuple(disclosed)
         error.advice = error.ways_forward(cls._spell)
         return error

@@ -79,10 +79,8 @@ def filtering_advice(batch: Candidate) -> Refusal:
     first, *others = set(batch.verdict.unfiltered_data).union(*known) or ("",)
     for place in map(os.fsdecode, batch.indexes[-1].images.values(b"".join(in_hex(first)), Fact.DATA)):
         if not others and os.path.exists(place) and draft.folder.is_dir():  # noqa: PTH110 - it never raises
-            options = ["--images", draft.path, "--model", "generator", "--reference", place, "--no-submit"]
-            command = Command(
-                join_words(["facechain", "produce", *options, "--out", f"{draft.path}-filtered"])
-            )
+            words = ["facechain", "produce", "--images", draft.path, "--model", "generator", "--reference"]
+            command = Command(join_words([*words, place, "--no-submit", "--out", f"{draft.path}-filtered"]))
             rest = ", and submit the result"
             if batch.verdict.is_unreliable:  # the same command would fail in the same way
                 rest += ". If you have already used that --reference, add --recognizer"

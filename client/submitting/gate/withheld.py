@@ -56,10 +56,8 @@ async def in_withheld(batch: Candidate) -> Facts:
     was = min(found.values())  # the strictest is also the first in the alphabet
     are_copies = any(batch.shown[at][1] not in withheld for at in found)
     cause = f". They{', or the images that they show,' if are_copies else ''} were submitted as {was}"
-    detail = Refusal(reason=cause, safer_option=_OPTIONS[was])
-    return Facts(
-        found={Finding.WITHHELD: list(map(batch.name_of, found))}, details={Finding.WITHHELD: detail}
-    )
+    what, detail = Finding.WITHHELD, Refusal(reason=cause, safer_option=_OPTIONS[was])
+    return Facts(found={what: list(map(batch.name_of, found))}, details={what: detail})
 
 
 @dataclass(slots=True)
