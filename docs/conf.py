@@ -15,6 +15,7 @@ include_patterns = [
     "node/README.md",
     *(f"{folder}/**.md" for folder in ("docs", "gan", "media", "tests")),
 ]
+exclude_patterns = [".*", "build"]  # or Sphinx would list every file of the virtual environments
 extensions = ["myst_parser"]
 
 myst_heading_anchors = 4
