@@ -12,7 +12,6 @@ from typing import Final
 
 import cv2
 import numpy as np
-from numpy.lib.stride_tricks import sliding_window_view
 from PIL import Image
 
 from facechain.media.faces.alignment import Array
@@ -35,7 +34,8 @@ def face_scores(image: Pixels) -> Array:
     A face scores about 0.5 at its own place and size, and the best place in an image without one about 0.3.
     """
     grey = Image.fromarray(image).convert("F")
-    return np.concatenate([correlate(features(square), _template()).ravel() for square in _scaled(grey)])
+    maps = [features(square) for square in _scaled(grey)]
+    return np.concatenate([correlate(of_side, _template()).ravel() for of_side in maps])
 
 
 @cache
@@ -70,10 +70,18 @@ def features(grey: Array) -> Array:
 def correlate(maps: Array, template: Array) -> Array:
     """Slide a template over the feature maps. At these sizes, a matrix product is much faster than OpenCV's transform."""
     height, width, depth = maps.shape
-    strips = sliding_window_view(maps.reshape(height, -1), TEMPLATE_SIDE * depth, axis=1)[:, ::depth]
+    down, across = height - TEMPLATE_SIDE + 1, width - TEMPLATE_SIDE + 1
+    strips = _view(maps, (height, across, TEMPLATE_SIDE * depth), (width * depth, depth, 1))
     by_row = template.reshape(TEMPLATE_SIDE, -1) @ strips.reshape(-1, TEMPLATE_SIDE * depth).T
-    by_row = by_row.reshape(TEMPLATE_SIDE, height, width - TEMPLATE_SIDE + 1)
-    return np.asarray(np.einsum("ryxr->yx", sliding_window_view(by_row, TEMPLATE_SIDE, axis=1)))
+    # Each row of the template meets the image one row lower than the one before.
+    lowered = _view(by_row, (TEMPLATE_SIDE, down, across), ((height + 1) * across, across, 1))
+    return np.asarray(lowered.sum(axis=0))
+
+
+def _view(values: Array, shape: tuple[int, ...], steps: tuple[int, ...]) -> Array:
+    """Return an array whose axes advance by `steps` elements of `values`. It is made much faster than a sliding window."""
+    strides = [step * values.itemsize for step in steps]
+    return np.ndarray(shape, values.dtype, np.ascontiguousarray(values), strides=strides)
 
 
 def _scaled(grey: Image.Image) -> Iterator[Array]:
