@@ -26,6 +26,7 @@ from facechain.system.files.synced import close_to_others, make_folders
 
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator
+from .unset_weights import UnsetWeights
 
 FORMAT = "facechain-generator-1"
 METADATA_KEY = "facechain"
@@ -174,7 +175,8 @@ def load_generator(path: Path) -> LoadedGenerator:
     """
     stored = read_model(path, what="generator", form=FORMAT)
     config = from_json(json.dumps(stored.about.get("config")))
-    module = make_generator(config.generator)
+    with UnsetWeights():
+        module = make_generator(config.generator)
     stored.fill(module)
     return LoadedGenerator(
         module=module,
