@@ -8,6 +8,7 @@ import os
 import signal
 import tempfile
 from collections.abc import Generator, Iterator
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ from facechain.client.auditing.trust import cut_off
 from facechain.node.keys import pkcs8
 from facechain.system.data_dir import DataDir, default_data_dir
 from support import hung_processes, light_installation, run_report
+from support.computed_once import compute_once
 from support.warm_start import use_real_program, warm_facechain
 
 # Before anything loads OpenMP, and for child processes, too: threads that wait for each other on cores that other work
@@ -118,6 +120,7 @@ def pytest_collection_finish() -> None:
 
 TESTS = Path(__file__).parent
 MOSTLY_WAITING = ("browser", "functional", "hostile", "netns", "released")
+REPEATING_WORK = ("browser", "functional", "histories", "unit/gan")
 
 
 @pytest.hookimpl(trylast=True)
@@ -149,6 +152,15 @@ def _no_public_authorities(request: pytest.FixtureRequest) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         if is_mostly_waiting(request.path):
             patch.setenv("SSL_CERT_FILE", os.devnull)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _results_computed_once(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Spare the tests that run whole commands some repeated work. The tests of `media` always compute afresh."""
+    with pytest.MonkeyPatch.context() as patch:
+        if any(request.path.is_relative_to(TESTS / name) for name in REPEATING_WORK):
+            compute_once(patch)
         yield
 
 
@@ -184,6 +196,17 @@ def _own_folders_and_settings(tmp_path_factory: pytest.TempPathFactory) -> Itera
 def _no_images_of_other_tests(_own_folders_and_settings: None) -> None:
     """Forget the images that earlier tests have shown to the default data directory, which every gate consults."""
     DataDir(root=default_data_dir()).image_index.unlink(missing_ok=True)
+
+
+@pytest.fixture(scope="module")
+def small_charts() -> Iterator[None]:
+    """Draw charts with a ninth of their pixels, for tests that need the files but do not look at them."""
+    import_module(
+        "facechain.gan.producing.clusters.member_sheet"
+    )  # it reads the resolution when it is imported
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("facechain.gan.base.plots.DPI", 100)
+        yield
 
 
 @pytest.fixture

@@ -22,6 +22,8 @@ from support.commands import failure, output
 from support.onnx_generators import write_generator
 from support.portrait_batches import RECIPE, checkpoint, encoded, photograph, put, register
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 BATCH = Path("batch")
 
 

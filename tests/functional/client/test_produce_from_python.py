@@ -19,6 +19,8 @@ from facechain.system.errors import ExplainedError
 from support.chain import SUBMITTER
 from support.folder_trees import image, write_tree
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 RANDOM_SEED = "5f1c0e9a7b3d48e2a6c4f0918d27b5e3c8a1d6f4027e9b35d1c7a84f6e20b9d3"
 
 

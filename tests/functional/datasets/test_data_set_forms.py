@@ -27,6 +27,8 @@ from support.portrait_batches import RECIPE, checkpoint, photograph, register
 from support.smuggling import as_parquet, edit_rows, photo_as, tarred
 from support.submitting import images, serve
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 FACES, OUT = Path("faces"), Path("out")
 
 

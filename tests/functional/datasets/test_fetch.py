@@ -32,7 +32,7 @@ from support.pictures import make_picture
 from support.relay import refusal, relay, without_bulk_downloads
 from support.submitting import images
 
-pytestmark = pytest.mark.usefixtures("image_node")
+pytestmark = pytest.mark.usefixtures("image_node", "small_charts")
 
 STEMS = [f"{number:08d}" for number in range(4)]
 

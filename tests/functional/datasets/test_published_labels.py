@@ -25,7 +25,7 @@ from support.smuggling import as_parquet
 from support.statements import revoke
 from support.submitting import images, serve
 
-pytestmark = pytest.mark.usefixtures("image_node")
+pytestmark = pytest.mark.usefixtures("image_node", "small_charts")
 
 FILE = "published-labels.json"
 MARKUP = "<b>[a](b)"

@@ -21,7 +21,7 @@ from support.commands import joined
 from support.faces import made_faces, write_folder
 from support.folder_trees import image, read_tree, write_tree, zipped
 
-pytestmark = pytest.mark.usefixtures("image_node")
+pytestmark = pytest.mark.usefixtures("image_node", "small_charts")
 pytest.importorskip("torch")
 
 TRAIN = "train --data faces --out run --preset tiny --images 8 --holdout-share 0.5"
@@ -383,14 +383,20 @@ def test_an_attached_report_is_refused_for_what_it_shows(said, is_packed):
     assert "--disclose measurements" in said("submit --batch set --upload-only --key sam --yes", 5)
 
 
+@pytest.fixture(scope="module")
+def shipped_zip(tmp_path_factory):
+    archive = tmp_path_factory.mktemp("zip") / "shipped"
+    return shutil.make_archive(archive, "zip", PORTRAITS.file.parent, PORTRAITS.file.name)
+
+
 @pytest.mark.parametrize("attached", ["faces", "generator", "onnx", "zip", "gztar", "onnx.gz"])
-def test_attachments_that_may_reveal_training_faces_are_refused(said, attached):
+def test_attachments_that_may_reveal_training_faces_are_refused(said, shipped_zip, attached):
     said(TRAIN)
     write_tree("set", {"faces/1.png": image(1), "masks/1.png": image(2)})
     said("generate --count 1 --out set/built-in")
     for generator in GENERATORS:
         shutil.copy(generator.file, "set")
-    shutil.make_archive("set/shipped", "zip", PORTRAITS.file.parent, PORTRAITS.file.name)
+    shutil.copy(shipped_zip, "set")
     submit = "submit --batch set --publish-folder --register faces --key sam --yes"
     said(submit)
     write_tree("set", {"faces/2.png": image(3)})

@@ -21,6 +21,8 @@ from support.folder_trees import image, write_tree
 from support.onnx_generators import write_generator
 from support.submitting import serve
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 SIGNED = ("--key", "sam", "--wait", "1")
 PRIVATE = ("produce", "--micro-batch", "2", "--private", *SIGNED)
 OWN = (*PRIVATE, "--generator", "g.onnx", "--count", "2")

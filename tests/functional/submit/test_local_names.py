@@ -22,6 +22,8 @@ from support.folder_trees import image, read_tree, write_tree
 from support.onnx_generators import write_generator
 from support.portrait_batches import put
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 SIGNED = ("--key", "sam", "--wait", "1")
 TRAIN = ("train", "--preset", "tiny", "--images", "32", "--checkpoint-images", "16", "--device", "cpu")
 FOLDER = "ward 7 allergy study"

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 import torch
-from opacus.accountants.analysis import rdp
 
 from facechain.gan.base.device import Device, open_device
 from facechain.gan.base.errors import CheckpointError
@@ -36,14 +35,6 @@ def _one_drawing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(train_generator, "loss_curves", draw)
-        yield
-
-
-@pytest.fixture(autouse=True, scope="session")
-def _privacy_of_a_step_computed_once() -> Iterator[None]:
-    """Remember the results of a pure function of Opacus. Its accountants ask for each of them many times."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(rdp, "_compute_rdp", cache(rdp._compute_rdp))
         yield
 
 

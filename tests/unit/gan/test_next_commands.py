@@ -12,7 +12,7 @@ from facechain.gan.measuring.metrics import frechet
 from support.commands import output
 from support.faces import made_faces, write_zip
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cpu")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cpu", "small_charts")]
 
 TRAIN = ["train", "--data", "my faces.zip", "--out", "my run", "--preset", "tiny", "--holdout-share", "0.5"]
 

@@ -42,6 +42,8 @@ from facechain.media.watermark.registration_code import watermark_code
 from support.batch_folders import make_batch
 from support.marking import marker
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 SEED = b"\x05" * 32
 
 

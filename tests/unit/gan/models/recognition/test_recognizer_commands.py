@@ -19,6 +19,8 @@ from facechain.media.faces.detection import yunet
 from support.photographs import DETECTOR
 from support.recognizers import faceless, photograph, write_images, write_real_people, write_recognizer
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 RATE = 1e-4
 KNOWN = [f"known-{person}.png" for person in range(40, 52)]
 MATCHING = sorted([*KNOWN, "copy.png", "wall.png"])

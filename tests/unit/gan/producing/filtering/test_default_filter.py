@@ -28,6 +28,8 @@ from facechain.media.privacy.image_index import ImageIndex
 from facechain.media.privacy.rules import refusals
 from support.faces import made_faces, write_folder
 
+pytestmark = pytest.mark.usefixtures("small_charts")
+
 FIRST, SECOND, PRIVATE = (made_faces(people=24, per_person=1, seed=seed) for seed in range(3))
 
 
