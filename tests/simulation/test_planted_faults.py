@@ -157,6 +157,7 @@ PLANTED: Final = (
         told="headers of a pre-sync",
         attack=LowWork,
         shape=replace(HOSTILE, storm_seconds=1_200, submit_seconds=60),
+        seed=3,
     ),
     Planted(
         name="the-messenger-is-blamed",
@@ -180,7 +181,7 @@ PLANTED: Final = (
         "checkpoints-bind-nobody",
         any_candidate,
         "left the checkpoint",
-        seed=10,
+        seed=13,
         storm_seconds=900,
         fault_seconds=100,
         submit_seconds=60,
