@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.real_faces.datasets import Pixels
+from facechain.system.workers.worker_calls import WORKERS, map_in_threads
 
 from .options import DUPLICATE_RMS_LEVELS
 
@@ -100,13 +101,16 @@ class DuplicateFinder:
         left = np.column_stack([-2 * new[:, :-2], new[:, -1], new[:, -2]])
         values = new.shape[1] - 2
         limit = np.float32(values * (rms_levels**2 + ROUNDING * 2 * 255**2))
-        step, pairs = max(1, PAIRS_AT_ONCE // len(new)), []
-        for first in range(0, stop, step):
+        step = max(1, PAIRS_AT_ONCE // len(new))
+
+        def near_pairs(first: int) -> NDArray[np.int64]:
             right = self._coarse[first : min(first + step, stop)]
             rows, columns = np.divmod(np.flatnonzero(left @ right.T <= limit), len(right))
             is_earlier = columns + first < rows + start
-            pairs.append(np.stack([rows[is_earlier] + start, columns[is_earlier] + first]))
-        rows, columns = np.concatenate(pairs, axis=1)
+            return np.stack([rows[is_earlier] + start, columns[is_earlier] + first])
+
+        pairs = map_in_threads(near_pairs, range(0, stop, step), threads=WORKERS)
+        rows, columns = np.concatenate(list(pairs), axis=1)
         order = np.argsort(rows, kind="stable")
         found, firsts = np.unique(rows[order], return_index=True)
         return list(zip(found.tolist(), np.split(columns[order], firsts)[1:], strict=True))

@@ -5,7 +5,7 @@ person has several images and one of them is dropped, all of them are. This is t
 in turn, so it does as little as it can.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
 import numpy as np
@@ -62,7 +62,7 @@ class Selection:
     def images(self) -> ImageSpool:
         return self._images(self.indices)
 
-    def choose(self, draw: Draw, on_progress: Progress = lambda *_: None) -> Iterator[Chunk]:
+    def choose(self, draw: Draw, on_progress: Progress = lambda *_: None) -> Generator[Chunk]:
         """Draw candidates until the batch is full. Yield its images as soon as it is certain that they are in it.
 
         Raises:
