@@ -41,6 +41,9 @@ That raises the limit where all faces share a hard outline, such as an oval mask
 SAMPLES: Final = 15
 """How many real images are compared with the others to find that typical correlation."""
 
+_AVERAGE: Final = np.full(WINDOW * WINDOW, WINDOW**-2, np.float32)
+"""A product with this is the mean of a window, and much faster than `mean`."""
+
 
 class MovedCopies:
     """Finds moved copies of real images.
@@ -90,7 +93,7 @@ def _aligned_correlation(detail: Floats, windows: NDArray[np.int8]) -> float:
     """Return the correlation with the window that fits best, or 0 if none is worth aligning."""
     zoomed = np.stack([_warped(detail, _warp(zoom, 0, 0), SIDE) for zoom in ZOOMS])
     moved = sliding_window_view(zoomed, (WINDOW, WINDOW), axis=(1, 2))
-    correlations = _unit_rows(windows) @ _unit_rows(moved).T
+    correlations = _correlations(windows, moved)
     if correlations.max() < ROUGH_MIN:
         return 0.0
     best, zoom, top, left = np.unravel_index(correlations.argmax(), (len(windows), *moved.shape[:3]))
@@ -105,7 +108,7 @@ def _aligned_correlation(detail: Floats, windows: NDArray[np.int8]) -> float:
         return 0.0
     # OpenCV's own correlation covers only the overlap, which can shrink to a few pixels.
     aligned = _warped(detail, np.asarray(warp, np.float32), WINDOW)
-    return float((_unit_rows(window) * _unit_rows(aligned)).sum())
+    return _correlations(window, aligned).item()
 
 
 def _warp(zoom: float, left: int, top: int) -> Floats:
@@ -131,7 +134,10 @@ def _window(image: Pixels) -> NDArray[np.int8]:
     return np.asarray(np.rint(inner * 127 / max(float(np.abs(inner).max()), 1)), np.int8)
 
 
-def _unit_rows(windows: NDArray[np.generic]) -> Floats:
-    rows = np.array(windows, np.float32).reshape(-1, WINDOW * WINDOW)
-    rows -= rows.mean(axis=1, keepdims=True)
-    return np.asarray(rows / np.maximum(np.linalg.norm(rows, axis=1, keepdims=True), 1e-6), np.float32)
+def _correlations(left: NDArray[np.generic], right: NDArray[np.generic]) -> Floats:
+    """Return the correlation of each window in `left` with each in `right`. It is 0 for a blank window."""
+    sides = [np.array(windows, np.float32).reshape(-1, WINDOW * WINDOW) for windows in (left, right)]
+    for rows in sides:
+        rows[:] -= (rows @ _AVERAGE)[:, None]
+    lengths = (np.sqrt(np.vecdot(rows, rows)).clip(min=1e-6) for rows in sides)
+    return np.asarray(sides[0] @ sides[1].T / np.outer(*lengths), np.float32)
