@@ -10,7 +10,7 @@ import pytest
 
 from released import check
 from released.records import RELEASES, read_record
-from support.warm_start import warm_facechain, warm_interpreter
+from support.warm_start import warm_facechain
 
 RECORDED = {"verdict": "verified", "claims": [{"height": 4}]}
 OFFLINE = {"no_proxy": "*", "RES_OPTIONS": "attempts:0", "SYSTEMD_NSS_RESOLVE_NETWORK": "0"}
@@ -20,10 +20,9 @@ OFFLINE = {"no_proxy": "*", "RES_OPTIONS": "attempts:0", "SYSTEMD_NSS_RESOLVE_NE
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("release", RELEASES)
 def test_every_recorded_answer_is_given(environment: Path, release: str) -> None:
-    is_own = environment == Path(sys.prefix)
-    programs = (warm_facechain(), *warm_interpreter()) if is_own else (environment / "bin" / "facechain",)
+    program = warm_facechain() if environment == Path(sys.prefix) else environment / "bin" / "facechain"
     done = subprocess.run(
-        [sys.executable, check.__file__, RELEASES[release], *programs],
+        [sys.executable, check.__file__, RELEASES[release], program],
         env=os.environ | OFFLINE,
         capture_output=True,
         text=True,
