@@ -10,7 +10,6 @@ import sys
 from collections.abc import Callable
 from functools import cache, wraps
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -69,15 +68,6 @@ def _looked_up[T](results: dict[bytes, T], most: int, key: bytes, compute: Calla
     return result
 
 
-@cache
-def _scalar_functions() -> SimpleNamespace:
-    """Return SciPy's functions without NumPy's wrappers. With them, Opacus gets the same bits in half the time."""
-    from scipy.special import cython_special
-
-    return SimpleNamespace(binom=cython_special.binom, log_ndtr=cython_special.log_ndtr["double"])
-
-
-RDP_MODULE = "opacus.accountants.analysis.rdp"
 FUNCTIONS = (
     ("facechain.gan.real_faces.framing_check", "face_scores", _remembering),
     ("facechain.media.matching.comparison", "_compare", _remembering),
@@ -85,7 +75,7 @@ FUNCTIONS = (
     ("facechain.gan.producing.clusters.files", "cluster_scatter", _remembering_chart),
     ("facechain.gan.producing.clusters.files", "cluster_composition", _remembering_chart),
     ("facechain.gan.producing.clusters.files", "size_histogram", _remembering_chart),
-    (RDP_MODULE, "_compute_rdp", _remembering),
+    ("opacus.accountants.analysis.rdp", "_compute_rdp", _remembering),
 )
 
 
@@ -94,5 +84,3 @@ def compute_once(patch: pytest.MonkeyPatch) -> None:
     for name, attribute, replacement in FUNCTIONS:
         if module := sys.modules.get(name):
             patch.setattr(module, attribute, replacement(getattr(module, attribute)))
-    if rdp := sys.modules.get(RDP_MODULE):
-        patch.setattr(rdp, "special", _scalar_functions())
