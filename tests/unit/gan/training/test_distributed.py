@@ -243,13 +243,16 @@ def test_a_killed_process_is_not_called_a_bug(killed, has_checkpoint, tmp_path, 
     assert ("--resume" in printed) == has_checkpoint
 
 
-def test_a_program_can_catch_a_lost_process_as_a_runtime_error():
-    assert launch(program=["--no-python", *warm_python(LOSE_A_PROCESS)]).returncode == 0
+def test_a_program_can_catch_a_lost_process_as_a_runtime_error(tmp_path):
+    script = tmp_path / "lose_a_process.py"
+    script.write_text(LOSE_A_PROCESS)
+    assert launch(program=[str(script)]).returncode == 0
 
 
-def test_another_error_is_not_blamed_on_a_lost_process():
-    finished = launch(program=["--no-python", *warm_python(RAISE_ANOTHER_ERROR)])
-    assert b"RuntimeError('Read error in an image')" in finished.stdout
+def test_another_error_is_not_blamed_on_a_lost_process(tmp_path):
+    script = tmp_path / "raise_another_error.py"
+    script.write_text(RAISE_ANOTHER_ERROR)
+    assert b"RuntimeError('Read error in an image')" in launch(program=[str(script)]).stdout
 
 
 @pytest.mark.parametrize("difference", ["images", "people"])
