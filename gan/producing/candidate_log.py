@@ -7,20 +7,18 @@ to disk. Instead each line has a checksum, and the run goes on from the first mi
 
 import json
 import zlib
+from collections import deque
 from collections.abc import Callable, Iterator
-from typing import IO, Final
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import IO
 
 import numpy as np
 
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.real_faces.datasets import Pixels
-from facechain.system.workers.worker_calls import map_in_threads
 
 from .chunk import Chunk
 from .image_spool import ImageSpool
-
-SAVERS: Final = 2
-"""The threads that save micro-batches: one can compute a checksum while the other writes."""
 
 type Draw = Callable[[range], Iterator[Chunk]]
 """Yields a filtered chunk for each of the micro-batches with these numbers."""
@@ -42,13 +40,14 @@ class CandidateLog:
         while blocks and (saved := self._read_next(blocks[0], micro_batch)) is not None:
             yield saved
             blocks = blocks[1:]
-        places = range(len(self.spool), len(self.spool) + len(blocks) * micro_batch, micro_batch)
-        drawn = zip(blocks, places, draw(blocks) if blocks else (), strict=True)
-        for chunk, line in map_in_threads(lambda one: self._save(*one), drawn, threads=SAVERS, name="save"):
-            self.spool.adopt(chunk.pixels)
-            self._log.write(line)
-            self._log.flush()
-            yield chunk
+        saving: deque[Future[Chunk]] = deque()
+        # Each is saved while the caller works on the one before. Unlike `map`, this cancels none if the run stops.
+        with ThreadPoolExecutor(1, thread_name_prefix="save") as saver:
+            for block, chunk in zip(blocks, draw(blocks) if blocks else (), strict=True):
+                saving.append(saver.submit(self._save, block, chunk))
+                if len(saving) > 1:
+                    yield saving.popleft().result()
+        yield from map(Future.result, saving)
 
     def _read_next(self, block: int, micro_batch: int) -> Chunk | None:
         start, line = self._log.tell(), self._log.readline()
@@ -67,20 +66,21 @@ class CandidateLog:
             indices=indices, pixels=images, rejected=entry["rejected"], computed_by=entry["computed_by"]
         )
 
-    def _save(self, block: int, place: int, chunk: Chunk) -> tuple[Chunk, bytes]:
-        """Write a chunk's pixels from image number `place` on. Return the chunk, and its line for the log."""
+    def _save(self, block: int, chunk: Chunk) -> Chunk:
         images = chunk.pixels
         if chunk.rejected:  # they may be copies of real faces, and must not stay on the disk
             images = images.copy()
             images[chunk.rejected] = 0
-        self.spool.write_ahead(place, images)
+        self.spool.append(images)
         entry = {
             "block": block,
             "shape": images.shape,
             "rejected": list(chunk.rejected),
             "computed_by": dict(chunk.computed_by),
         }
-        return chunk, canonical_json(entry | {"crc32": _checksum(entry, images)})
+        self._log.write(canonical_json(entry | {"crc32": _checksum(entry, images)}))
+        self._log.flush()
+        return chunk
 
 
 def _checksum(entry: object, images: Pixels) -> int:

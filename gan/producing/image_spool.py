@@ -33,22 +33,18 @@ class ImageSpool:
 
     def append(self, images: Pixels) -> None:
         """Add the images (N, H, W, 3). Do not call this on a selection, which shares the file."""
-        self.write_ahead(len(self), images)
-        self.adopt(images)
-
-    def write_ahead(self, place: int, images: Pixels) -> None:
-        """Write images into the file, as those from number `place` on, without adding them to the sequence yet."""
         with self._lock:
-            self._file.seek(place * math.prod(images.shape[1:]))
+            self._file.seek(len(self) * math.prod(images.shape[1:]))
             self._file.write(np.ascontiguousarray(images).data)
             self._file.flush()
+        self.adopt(images)
 
     def read_ahead(self, shape: tuple[int, ...]) -> Pixels:
         """Return the images of this shape that the file has after those of the sequence, or raise ValueError."""
         return self._read(len(self), shape)
 
     def adopt(self, images: Pixels) -> None:
-        """Add images that are in the file already, directly after those of the sequence."""
+        """Add the images that `read_ahead` returned, without writing them again."""
         self._image_shape = images.shape[1:]
         self._places += range(len(self), len(self) + len(images))
 

@@ -123,7 +123,9 @@ def test_ctrl_c_ends_the_threads_and_leaves_no_image(make, written, tmp_path):
     with pytest.raises(KeyboardInterrupt):
         make("batch", on_progress=interrupt)
     assert sorted(path.name for path in tmp_path.iterdir()) == [".batch.unfinished", "g.onnx"]
-    assert not [thread for thread in threading.enumerate() if thread.name.startswith(("calls", "render"))]
+    assert not [
+        thread for thread in threading.enumerate() if thread.name.startswith(("calls", "render", "save"))
+    ]
 
 
 def test_a_full_disk_in_a_stage_fails_the_batch(make, tmp_path, monkeypatch):
