@@ -122,7 +122,8 @@ class Finding(StrEnum):
         Disclosure.WITHHELD, "these images would become more public: {names}",
         "leave those images out")
     WITHHELD_VERSION = auto(), Reach.NOT_PRIVATE, Refusal(
-        Disclosure.WITHHELD, "{names}, which makes it more public", None, "--private")
+        Disclosure.WITHHELD, "{names}, which makes it more public",
+        "keep it as private as the earlier version", "--private")
 # fmt: on
 
 

@@ -11,7 +11,12 @@ from facechain.client.base.listing_responses import ImageStatus
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.batch_reader import BatchFolder, read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
-from facechain.client.submitting.checks.erased_pixels import ErasedImages, find_erased, unconfirmed_erasures
+from facechain.client.submitting.checks.erased_pixels import (
+    ErasedFile,
+    ErasedImages,
+    find_erased,
+    unconfirmed_erasures,
+)
 from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
@@ -50,7 +55,8 @@ class Candidate:
     records: Records = field(default_factory=lambda: Records(b""))
     """The records of that batch."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
-    _erasures: ErasedImages = field(default=ErasedImages(), init=False)
+    _waiting: dict[bytes, ErasedFile] = field(default_factory=dict, init=False)
+    _erasures: ErasedImages | None = field(default=None, init=False)
 
     @classmethod
     def of(
@@ -159,33 +165,29 @@ class Candidate:
         return self.network in {None, draft.network}
 
     async def statuses(self, client: NodeApi) -> Sequence[ImageStatus]:
-        """Return what the node knows about each of `shown`, and note their erasures. It is asked only once."""
+        """Return what the node knows about each of `shown`. It is asked only once."""
         if self._statuses is None:
             # In this order, an erasure that is mined between the two requests is still seen.
-            waiting = await unconfirmed_erasures(client, self.outboxes[0])
-            found = await client.find([digest for _, digest in self.shown])
-            if self.publication is Publication.PUBLISHED or self._is_encrypted:
-                is_produced = self.draft is not None and bool(generation_of(self.draft))
-                self._erasures = await find_erased(
-                    client,
-                    self.author,
-                    None if self._is_encrypted else [self._with_attached[at][1] for at, _ in self.shown],
-                    found=found,
-                    waiting=waiting,
-                    describe=lambda at: self.name_of(self.shown[at][0]),
-                    was_withheld=is_produced and Disclosure.WITHHELD in self.disclose,
-                )
-            self._statuses = found
+            self._waiting = await unconfirmed_erasures(client, self.outboxes[0])
+            self._statuses = await client.find([digest for _, digest in self.shown])
         return self._statuses
-
-    @property
-    def _is_encrypted(self) -> bool:
-        return self.draft is not None and self.draft.is_encrypted
 
     async def erasures(self) -> ErasedImages:
         """Return the images that an earlier erasure covers."""
-        if self.client is not None and (self.publication is Publication.PUBLISHED or self._is_encrypted):
-            await self.statuses(self.client)
+        client, is_encrypted = self.client, self.draft is not None and self.draft.is_encrypted
+        if client is None or not (self.publication is Publication.PUBLISHED or is_encrypted):
+            return ErasedImages()
+        if self._erasures is None:
+            is_produced = self.draft is not None and bool(generation_of(self.draft))
+            self._erasures = await find_erased(
+                client,
+                self.author,
+                None if is_encrypted else [self._with_attached[at][1] for at, _ in self.shown],
+                found=await self.statuses(client),
+                waiting=self._waiting,
+                describe=lambda at: self.name_of(self.shown[at][0]),
+                was_withheld=is_produced and Disclosure.WITHHELD in self.disclose,
+            )
         return self._erasures
 
 
