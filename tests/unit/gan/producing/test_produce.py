@@ -10,6 +10,7 @@ from PIL import Image
 from facechain.client.batch.batch_reader import read_batch
 from facechain.consensus.audit.privacy_claims import FilterReference
 from facechain.consensus.image_records import Records
+from facechain.gan.base import plots
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import BatchFolderError, CheckpointError, ConfigError, FilterError
 from facechain.gan.models.checkpoints import load_generator, save_generator
@@ -24,6 +25,7 @@ from facechain.gan.models.generators.regenerate_image import RegisteredImage, re
 from facechain.gan.models.networks import make_generator
 from facechain.gan.models.presets import TINY
 from facechain.gan.producing.batch_records import ProducedBatch
+from facechain.gan.producing.clusters import files
 from facechain.gan.producing.clusters.clustering import ClusteringOptions, SmallClusters
 from facechain.gan.producing.filtering.release_filter import FilterDecision
 from facechain.gan.producing.imagestore import ImageStore
@@ -151,7 +153,9 @@ def test_duplicates_are_replaced_by_further_images(loaded, run_folder, cpu, tmp_
     assert int(batch.images[-1].stem) >= 8
 
 
-def test_same_seed_same_folder(run_folder: Path, cpu: Device, tmp_path: Path) -> None:
+def test_same_seed_same_folder(run_folder: Path, cpu: Device, tmp_path: Path, monkeypatch) -> None:
+    for name in ("cluster_scatter", "cluster_composition", "size_histogram"):  # not the remembered ones
+        monkeypatch.setattr(files, name, getattr(plots, name))
     first = make(run_folder, tmp_path / "a", cpu).path
     second = make(run_folder, tmp_path / "b", cpu).path
     for path in sorted(first.rglob("*")):
