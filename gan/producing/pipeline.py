@@ -78,7 +78,7 @@ def write_batch(
         scratch = stack.enter_context(scratch_file(folder.parent))
         workers, generate_and_filter = _open_workers(producer, stack)
         load_libraries_meanwhile()
-        chunks = workers.watch(selection.choose(generate_and_filter, on_progress))
+        chunks: Iterator[Chunk] = workers.watch(selection.choose(generate_and_filter, on_progress))
         first = next(chunks)
         chunks, clusters = chain([first], chunks), BatchClusters(options, first.pixels, scratch)
         if options.clustering.small is SmallClusters.WITHHOLD:

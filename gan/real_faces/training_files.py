@@ -166,7 +166,7 @@ def holds_all_of(faces: FaceSet, trained: TrainedSet, index: ImageIndex | None) 
         with suppress(ValueError):  # the digest is unknown
             others = map(Path, map(os.fsdecode, index.values(bytes.fromhex(str(trained.digest)), Fact.RUN)))
             runs = [run for run in others if _has_real_faces(faces, run)]
-    same = [run for run in runs if plain_digest(run) == trained.digest]
+    same: list[Path | None] = [run for run in runs if plain_digest(run) == trained.digest]
     found = (coverage_of(faces, run=run, digest=trained.digest, lacks_start=False) for run in same or [None])
     return all(coverage.reference is FilterReference.ALL for coverage in found)
 
