@@ -2,9 +2,12 @@
 
 import re
 import shlex
+import shutil
 
 import pytest
 
+from facechain.client.base.errors import UnreachableError
+from facechain.client.submitting.gate import candidate
 from facechain.client.submitting.outbox.archive import OutboxArchive
 from facechain.client.submitting.outbox.store import Outbox
 from support.commands import output
@@ -78,6 +81,25 @@ def test_a_registration_without_files_does_not_make_the_files_public(typed):
     typed(*submit("ours/a", "--no-objects", *DISCLOSE))
     assert "[y/N]" not in typed(*submit("ours/a/1.png", "--no-objects"))
     assert is_refused(typed(*submit("ours/a/2.png"), code=5))
+
+
+def test_private_images_are_refused_even_if_the_search_for_erasures_fails(typed, data_dir, monkeypatch):
+    async def fail(*_, **__):
+        raise UnreachableError("the connection was lost")
+
+    write_tree("ours", FACES)
+    typed(*submit("ours", "--private"))
+    shutil.rmtree(data_dir / "outbox")  # so that only the node knows
+    monkeypatch.setattr(candidate, "find_erased", fail)
+    assert is_refused(typed(*submit("ours/a/1.png"), code=5))
+
+
+def test_a_version_that_cannot_be_private_is_still_refused_with_advice(typed, capsys):
+    first = output(capsys, *submit(str(write_tree("ours", FACES)), "--private"))
+    write_tree("next", {"7.png": image(7)})
+    text = " ".join(typed(*submit("next", "--publish-folder", "--replaces", first["batch"]), code=5).split())
+    assert "keep it as private as the earlier version" in text
+    assert "--private" not in text
 
 
 def test_staying_private_is_not_refused(typed):

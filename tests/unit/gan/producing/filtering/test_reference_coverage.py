@@ -7,8 +7,17 @@ import pytest
 from PIL import Image
 
 from facechain.gan.producing.filtering.build_release_filter import calibrate_filter
+from facechain.gan.real_faces.data_record import DataRecord, TrainedSet
 from facechain.gan.real_faces.datasets import FaceSet, open_dataset
-from facechain.gan.real_faces.training_files import LIST_FILE, coverage_of, write_training_list
+from facechain.gan.real_faces.training_files import (
+    LIST_FILE,
+    coverage_of,
+    holds_all_of,
+    remember_run,
+    write_real_faces,
+    write_training_list,
+)
+from facechain.media.privacy.image_index import ImageIndex
 
 ALL, PART = "all of the training data", "a part of the training data"
 PIXELS = np.random.default_rng(0).integers(0, 256, (1_500, 8, 8, 3), np.uint8)
@@ -53,6 +62,21 @@ def test_short_or_missing_list_confirms_only_the_unchanged_data_set(tmp_path, tr
     (run / "dataset.json").write_text(f'{{"digest": "{trained.digest}"}}')
     assert recorded(trained, run, "salted") == {"reference": ALL}
     assert "started from" in recorded(trained, run, lacks_start=True)["reference_does_not_cover"]
+
+
+@pytest.mark.parametrize("held_out", [(0, 3), (3, 0)])
+def test_without_a_run_the_reference_must_cover_every_run_on_that_data(tmp_path, held_out):
+    data, index = folder_of(tmp_path / "ours", range(4)), ImageIndex(tmp_path / "home")
+    for at, number in enumerate(held_out):
+        run = tmp_path / f"run-{at}"
+        write_training_list(run, data.subset(np.arange(4) != number))
+        write_real_faces(run, b"")  # as for generated images, so that only the lists decide
+        DataRecord(digest=data.digest, path=None, inherited=()).save(run)
+        (run / "dataset.json").write_text(f'{{"digest": "{data.digest}"}}')
+        remember_run(run, index)
+    learned = TrainedSet(digest=data.digest)
+    assert not holds_all_of(folder_of(tmp_path / "part", range(3)), learned, index)
+    assert holds_all_of(folder_of(tmp_path / "more", range(5)), learned, index)
 
 
 def calibrate(count, each, rate, share):
