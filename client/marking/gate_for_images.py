@@ -20,7 +20,7 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.disclosure import Options, in_python
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
 from facechain.media.marks.facts.prompts_hidden_in_pixels import read_hidden_text
-from facechain.media.pixels.pixel_hashing import file_hash
+from facechain.media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
 from facechain.media.privacy.charts import hashes_of
 from facechain.media.privacy.image_index import copy_rows
 from facechain.media.privacy.rules import Finding, with_known
@@ -120,8 +120,10 @@ def _hashes_of(given: Markable) -> list[bytes]:
 
     if isinstance(given, bytes | bytearray | memoryview):
         return hashes_of(bytes(given))
-    file = io.BytesIO()
-    plain_image(given).save(file, "PNG", compress_level=0)
+    image, file = plain_image(given), io.BytesIO()
+    if image.mode == "RGB":
+        return [pixel_hash(Pixels.from_pillow(image))]
+    image.save(file, "PNG", compress_level=0)  # only the decoder knows how to hash transparency
     return hashes_of(file.getvalue())[:1]
 
 
