@@ -12,10 +12,9 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from facechain.consensus.base.errors import ConsensusError
-from facechain.node.api.auth.admin_access import token_required
+from facechain.node.api.auth.admin_access import OPERATOR_ROUTES, check_operator, token_required
 from facechain.node.api.auth.cross_origin import check_own_origin
 from facechain.node.api.auth.named_tokens import Scope
-from facechain.node.api.auth.proxied_requests import OPERATOR_ROUTES, check_operator
 from facechain.node.api.auth.token_file import carries_token
 from facechain.node.api.base.error_responses import ApiProblem, problem_of, try_again
 from facechain.node.api.base.http_caching import not_modified_or, with_range

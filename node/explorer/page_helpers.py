@@ -12,7 +12,7 @@ from aiohttp.typedefs import Handler
 
 from facechain.consensus.audit.not_found_reliability import why_cut_off
 from facechain.consensus.base.display import size_text
-from facechain.node.api.auth.proxied_requests import is_proxied
+from facechain.node.api.auth.admin_access import is_proxied
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.parameters import receiving_body
 from facechain.node.api.handlers.data_set_handlers import link_to, public_address
