@@ -13,7 +13,6 @@ from aiohttp.typedefs import Handler
 
 from facechain.consensus.base.errors import ConsensusError
 from facechain.node.api.auth.admin_access import OPERATOR_ROUTES, check_operator, token_required
-from facechain.node.api.auth.cross_origin import check_own_origin
 from facechain.node.api.auth.named_tokens import Scope
 from facechain.node.api.auth.token_file import carries_token
 from facechain.node.api.base.error_responses import ApiProblem, problem_of, try_again
@@ -23,7 +22,7 @@ from facechain.node.api.base.lanes import Lane, in_lane
 from facechain.node.api.base.limits import CROWDED_BODY_BYTES, CROWDED_RATE_FACTOR, WATCHED_RESPONSE_BYTES
 from facechain.node.api.base.parameters import RATE_FACTOR, check_query_names
 from facechain.node.api.base.route_types import Access
-from facechain.node.api.handlers.cors import set_sharing_headers
+from facechain.node.api.handlers.cors import check_own_origin, set_sharing_headers
 from facechain.node.api.handlers.server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
 from facechain.node.chain.chain_writer import StorePaused
 from facechain.node.image_store.storage.s3_bucket import StorageUnavailable
