@@ -1,24 +1,32 @@
-"""Exports the node's Prometheus metrics: values read from the node at each scrape, and HTTP request counters.
+"""Exports the node's Prometheus metrics: values read from the node at each scrape, and counters of HTTP requests.
 
-Each server has its own registry, so that several nodes in one process do not share counters.
+The values are read on the event loop. Each server has its own registry, so that several nodes in one process do not
+share counters.
 """
 
+import collections
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
-from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.marking_interface import MarkingStatus
 from facechain.node.api.base.node_interface import NodePort
 from facechain.node.api.views.blocks import JsonObject
 from facechain.node.api.views.node_status import live_status, uploads_view
 from facechain.node.mining.single_server import is_single_server
+from facechain.node.peers.operator_commands import PeerAdmin
+from facechain.node.peers.peer_link_and_send_queue import INBOUND
+from facechain.node.peers.rules.outbound import DialKind
+from facechain.node.sync.equivocation import EquivocationKind
 from facechain.node.sync.relay_counts import COUNTS
 
-from .marking_metrics import MarkingMetrics
-from .metric_builders import PREFIX, counter, gauge, labelled
-from .peer_metrics import equivocation_families, peer_families
+PREFIX: Final = "facechain"
 
 GAUGES = (
     ("height", "Height of the active tip"),
@@ -55,6 +63,47 @@ SYNC_GAUGES = (
     ("headers_checked", "Height up to which the headers of a low-work chain have been checked"),
 )
 """Fields of the status's `sync` object that are exported as gauges, with their help texts."""
+
+_REASONS: Final = (
+    "backlog-full",
+    "busy",
+    "certificate-expired",
+    "image-refused",
+    "marking-unavailable",
+    "signing-failed",
+    "store-unavailable",
+    "time-stamp-unavailable",
+    "unauthorized-author",
+    "watermark-impossible",
+)
+"""Error codes for which the counter of failed marking requests is exported from the start, with the value 0.
+
+Prometheus then sees the first failure as an increase, and can raise an alert.
+"""
+
+
+def gauge(name: str, about: str, value: float | None) -> Metric:
+    """Return a Prometheus gauge with the help text `about`. If `value` is None, the gauge has no sample."""
+    return GaugeMetricFamily(f"{PREFIX}_{name}", about, value=value)
+
+
+def counter(name: str, about: str, value: float) -> Metric:
+    """Return a Prometheus counter with the help text `about`."""
+    return CounterMetricFamily(f"{PREFIX}_{name}", about, value=value)
+
+
+def labelled(
+    kind: type[GaugeMetricFamily | CounterMetricFamily],
+    name: str,
+    about: str,
+    label: str,
+    values: Mapping[str, float],
+) -> Metric:
+    """Return a Prometheus gauge or counter with one label. `values` maps each value of that label to its sample."""
+    family = kind(f"{PREFIX}_{name}", about, labels=(label,))
+    for text, value in values.items():
+        family.add_metric((text,), value)
+    return family
 
 
 class _NodeCollector:
@@ -242,3 +291,103 @@ class Metrics:
     def render(self) -> bytes:
         """Return all metrics in the Prometheus text format. Call this on the event loop's thread."""
         return generate_latest(self.registry)
+
+
+def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
+    """Yield the Prometheus metrics about peers: known addresses, connections, bans, offences and evictions.
+
+    They also count "feelers", the short connections with which the node tests whether an address works.
+    """
+    known, worked = peers.address_counts
+    tables = {"new": known - worked, "tried": worked}
+    yield labelled(GaugeMetricFamily, "addresses", "Addresses in the address book", "table", tables)
+
+    present = peers.connections()
+    kinds = {kind: present[kind] for kind in (INBOUND, *map(str, DialKind))}
+    yield labelled(GaugeMetricFamily, "connections", "Connections, by kind", "kind", kinds)
+
+    bans = list(peers.bans().values())
+    operators = sum(ban.by_operator for ban in bans)
+    makers = {"operator": operators, "node": len(bans) - operators}
+    yield labelled(GaugeMetricFamily, "bans_in_force", "Bans, by who imposed them", "by", makers)
+
+    counts = peers.counts
+    for name, about, by_reason in (
+        ("bans", "Bans imposed, by reason", counts.bans),
+        ("peer_offences", "Peer offences, by reason", counts.offences),
+    ):
+        yield labelled(CounterMetricFamily, name, about, "reason", dict(sorted(by_reason.items())))
+    yield counter("evictions", "Inbound connections that were closed to admit another", counts.evictions)
+    outcomes = {"worked": counts.feelers_worked, "failed": counts.feelers_failed}
+    yield labelled(
+        CounterMetricFamily, "feelers", "Short connections to test an address", "outcome", outcomes
+    )
+
+
+def equivocation_families(counts: JsonObject) -> Iterator[Metric]:
+    """Yield the Prometheus metrics about double-signing since the node started.
+
+    They count how often a key signed two conflicting blocks or statements, and how many keys did so.
+    """
+    about = "Equivocations: positions for which a key signed two blocks or statements"
+    kinds = {
+        str(EquivocationKind.BLOCK): counts["blocks"],
+        str(EquivocationKind.STATEMENT): counts["statements"],
+    }
+    yield labelled(CounterMetricFamily, "equivocations", about, "kind", kinds)
+    yield gauge("equivocating_keys", "Keys that have equivocated", counts["keys"])
+
+
+class MarkingMetrics:
+    """A Prometheus collector for the requests to mark images as AI-generated.
+
+    It counts successes and failures itself. The caller must update the attribute `status`, which has the
+    backlog, before each scrape.
+    """
+
+    def __init__(self) -> None:
+        self.status = MarkingStatus()
+        self._marked = 0
+        self._failures = collections.Counter(dict.fromkeys(_REASONS, 0))
+
+    @contextmanager
+    def counting(self) -> Iterator[None]:
+        """Count one request to mark an image: as a success if the `with` block ends normally, else by error code.
+
+        Only `ApiProblem` errors are counted.
+        """
+        try:
+            yield
+        except ApiProblem as problem:
+            self._failures[problem.code] += 1
+            raise
+        self._marked += 1
+
+    def collect(self) -> Iterator[Metric]:
+        status, failures = self.status, dict(sorted(self._failures.items()))
+        yield counter("marking_images", "Images marked over HTTP", self._marked)
+        yield labelled(
+            CounterMetricFamily,
+            "marking_failures",
+            "Images that were not marked, by error code",
+            "reason",
+            failures,
+        )
+        yield gauge(
+            "marking_backlog_images", "Marked images whose registration is not confirmed yet", status.backlog
+        )
+        yield gauge(
+            "marking_backlog_age_seconds",
+            "Seconds that the oldest unconfirmed registration has been waiting",
+            status.backlog_age_seconds,
+        )
+        yield gauge(
+            "marking_certificate_expiry_seconds",
+            "Expiry of the signing certificate, Unix seconds",
+            status.certificate_expiry,
+        )
+        yield gauge(
+            "detector_certificate_expiry_seconds",
+            "Expiry of the certificate that signs detection results, Unix seconds",
+            status.detector_certificate_expiry,
+        )
