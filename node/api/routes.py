@@ -21,7 +21,6 @@ from facechain.node.api.base.limits import (
 )
 from facechain.node.api.base.route_types import Access, Handler, Query, Route
 from facechain.node.api.handlers.batch_downloads import get_batch_proof, get_batch_table, get_batch_zip
-from facechain.node.api.handlers.bulk_downloads import post_download_objects
 from facechain.node.api.handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
 from facechain.node.api.handlers.detection import post_detect
 from facechain.node.api.handlers.event_stream import get_events
@@ -32,7 +31,7 @@ from facechain.node.wire.limits import BAN_SECONDS
 
 from .handlers import attachments, faces, uploaded_pieces
 from .handlers import batch_listing_handlers as registry
-from .handlers import bulk_uploads as many
+from .handlers import bulk_transfers as many
 from .handlers import c2pa_manifest_search as bindings
 from .handlers import mark_and_register_upload as marked
 from .handlers import peer_handlers as peers
@@ -625,7 +624,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     Route(
         method="POST",
         path="/v1/objects/download",
-        handler=post_download_objects,
+        handler=many.post_download_objects,
         summary="Download up to 256 stored images by their 32-byte file hashes; each file is preceded by its length as u32",
         answers=(OCTETS,),
         takes=(OCTETS,),

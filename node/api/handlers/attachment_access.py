@@ -22,7 +22,7 @@ from facechain.node.api.views.served_folder import ServedFolder, file_rule
 from facechain.node.image_store.due.attachment_status import AttachingBatch, recorded_bytes_max
 from facechain.node.image_store.due.label_status import parts_of
 
-from .bulk_uploads import held_objects
+from .bulk_transfers import held_objects
 from .server_config_and_context import ApiContext, context_of
 from .upload_policy import UploadPolicy, waiting_batches
 

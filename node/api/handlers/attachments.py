@@ -26,7 +26,7 @@ from facechain.node.wire.length_prefixed_files import join_objects, split_object
 
 from .attachment_access import AttachmentAccess
 from .batch_downloads import send_large_file
-from .bulk_uploads import OCTETS
+from .bulk_transfers import OCTETS
 from .folder_archive import checked_pieces
 from .server_config_and_context import context_of
 from .uploaded_pieces import read_piece

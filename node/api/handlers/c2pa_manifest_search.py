@@ -35,7 +35,7 @@ from facechain.node.api.base.limits import (
 from facechain.node.api.base.parameters import query_uint, read_body, read_fields
 from facechain.node.index.chain_index import RecordPlace
 
-from .bulk_uploads import held_objects
+from .bulk_transfers import held_objects
 from .detection import NodeRegistry, images_with_watermark
 from .parse_fingerprints_and_watermarks import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
 from .server_config_and_context import ApiContext, context_of

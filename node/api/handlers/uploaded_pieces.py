@@ -18,7 +18,7 @@ from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.system.files.file_sources import HEAD_BYTES
 
-from .bulk_uploads import held_objects
+from .bulk_transfers import held_objects
 from .server_config_and_context import context_of
 from .upload_policy import UploadPolicy, waiting_batches
 

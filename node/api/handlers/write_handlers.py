@@ -20,7 +20,7 @@ from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.mempool import Submission
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 
-from .bulk_uploads import held_objects
+from .bulk_transfers import held_objects
 from .server_config_and_context import ApiContext, context_of
 from .upload_policy import UploadPolicy, waiting_batches
 from .uploaded_pieces import put_image_piece, uploaded_statement

@@ -332,7 +332,7 @@ def test_files_that_cannot_be_generated_exactly_come_from_the_nodes_peers(regist
     "change", [lambda _, body: body, without_bulk_downloads], ids=["in bulk", "one by one"]
 )
 def test_group_of_mixed_formats_and_sizes_arrives_over_several_responses(change, monkeypatch):
-    monkeypatch.setattr("facechain.node.api.handlers.bulk_downloads.RESPONSE_BYTES", 4_000)
+    monkeypatch.setattr("facechain.node.api.handlers.bulk_transfers.RESPONSE_BYTES", 4_000)
     folder = images(Path("plain"))
     (folder / "cat.jpeg").write_bytes(encoded(make_picture(7, side=48).data, format="JPEG"))
     assert fetch_through(change, submit(folder, yes=True)).is_complete
