@@ -24,7 +24,6 @@ from facechain.node.api.handlers.batch_downloads import get_batch_proof, get_bat
 from facechain.node.api.handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
 from facechain.node.api.handlers.detection import post_detect
 from facechain.node.api.handlers.event_stream import get_events
-from facechain.node.api.handlers.parse_fingerprints_and_watermarks import ALGORITHMS
 from facechain.node.api.handlers.upload_policy import post_references
 from facechain.node.api.views.batch_listings import STEPS
 from facechain.node.wire.limits import BAN_SECONDS
@@ -43,7 +42,7 @@ from .handlers import write_handlers as write
 MATCHES: Final = Query(name="maxResults", about="maximum number of results", minimum=1, maximum=2**31)
 ONE_HASH: Final = "^[0-9a-fA-F]{64}$"
 HASH: Final = {"type": "string", "pattern": ONE_HASH}
-ALGORITHM: Final = f"^({'|'.join(map(re.escape, ALGORITHMS))})$"
+ALGORITHM: Final = f"^({'|'.join(map(re.escape, bindings.ALGORITHMS))})$"
 BOUND: Final = "^(IQ[c-f][0-9A-Za-z+/]{43}|Mio[wx](M[DT][AE][wx]){22}M[AQ])(==)?$"
 """Regular expression, for the OpenAPI document, of the base64 values by which C2PA manifests can be searched.
 

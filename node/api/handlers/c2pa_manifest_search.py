@@ -1,25 +1,36 @@
 """Implements the C2PA Soft Binding Resolution API, with which other tools recover an image's stripped manifest.
 
-A soft binding is a watermark or fingerprint that survives the loss of metadata. The client verifies the
-signature of the returned manifest. `/matches/byReference` is not offered, so that the node never fetches a
-URL for a client.
+A soft binding is a watermark or fingerprint that survives the loss of metadata. The client verifies the signature
+of the returned manifest. `/matches/byReference` is not offered, so that the node never fetches a URL for a client.
+
+Clients search by a base64 value, which is an ISCC (International Standard Content Code) fingerprint or a TrustMark
+watermark. A malformed value is rejected with 400. A well-formed value that matches nothing is not an error.
 
 Source: C2PA Soft Binding API, version 2.4.
 """
 
 import asyncio
+import base64
+import binascii
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from aiohttp import web
 
-from facechain.media.marks.iscc_parser import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
+from facechain.media.marks.iscc_parser import (
+    INSTANCE_CODE,
+    UNIT_HEAD_BYTES,
+    is_searchable,
+    read_units,
+    score_of,
+)
 from facechain.media.marks.manifest_parser import FINGERPRINT, store_with_newest_manifest
 from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.media.verdict.examine_image import AuditedImage, examine_image
 from facechain.media.verdict.registry_search import list_originals, look_up
-from facechain.media.watermark.trustmark_payload import TRUSTMARK
+from facechain.media.watermark.trustmark_payload import TRUSTMARK, code_of_binding
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, bad_request, not_found, try_again
@@ -31,17 +42,25 @@ from facechain.node.api.base.limits import (
     MATCHES_DEFAULT,
     MATCHES_MAX,
     PHASH_BITS,
+    SOFT_BINDING_CHARACTERS_MAX,
 )
 from facechain.node.api.base.parameters import query_uint, read_body, read_fields
 from facechain.node.index.chain_index import RecordPlace
 
 from .bulk_transfers import held_objects
 from .detection import NodeRegistry, images_with_watermark
-from .parse_fingerprints_and_watermarks import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
 from .server_config_and_context import ApiContext, context_of
 
 MANIFEST: Final = "application/c2pa"
 FLAGS: Final = {"true": True, "false": False}
+
+ALGORITHMS: Final = (FINGERPRINT, TRUSTMARK)
+"""The kinds of fingerprint and watermark by which clients can search for C2PA manifests.
+
+The names are those of the C2PA's official list of soft binding algorithms.
+"""
+
+_TRUSTMARK: Final = re.compile(r"[0-3]\*[01]{40,75}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -255,3 +274,49 @@ async def _matches_response(
     await context.reader.run(read)
     matches = [{"manifestId": name, "similarityScore": score} for name, score in names.items()]
     return web.json_response({"matches": matches})
+
+
+def check_algorithm(name: object) -> None:
+    """Raise `ApiProblem` 400 unless `name` is a fingerprint or watermark algorithm that this node can search by."""
+    if name not in ALGORITHMS:
+        raise bad_request("alg", expected=" or ".join(ALGORITHMS), got=str(name)[:80])
+
+
+def read_iscc(value: object) -> tuple[bytes, ...]:
+    """Split a client's base64 ISCC (International Standard Content Code) into the fingerprints that it contains.
+
+    Only the types of fingerprint that this node can search for are returned, without repeats. Each begins
+    with its ISCC header, which gives its type.
+    """
+    units = read_units(_decode_base64(value))
+    if not units:
+        raise bad_request("value", expected="ISCC units of 256 bits, in base64", got=str(value)[:80])
+    return tuple(filter(is_searchable, dict.fromkeys(units)))
+
+
+def read_trustmark(value: object) -> bytes | None:
+    """Extract facechain's 8-byte watermark code from a client's base64 reading of a TrustMark watermark.
+
+    Returns None if the watermark was made by another tool. Raises `ApiProblem` 400 if the value is malformed.
+    """
+    text = _decode_base64(value).decode("ascii", errors="replace")
+    if _TRUSTMARK.fullmatch(text) is None:
+        raise bad_request(
+            "value", expected="the schema, an asterisk and the bits, in base64", got=str(value)[:80]
+        )
+    return code_of_binding(text)
+
+
+def _decode_base64(value: object) -> bytes:
+    """Decode standard or URL-safe base64, in which `+` may have become a space. Return empty bytes if invalid."""
+    if not isinstance(value, str) or len(value) > SOFT_BINDING_CHARACTERS_MAX:
+        raise bad_request(
+            "value",
+            expected=f"base64 of at most {SOFT_BINDING_CHARACTERS_MAX} characters",
+            got="a longer text or another type",
+        )
+    text = value.replace(" ", "+").replace("-", "+").replace("_", "/").rstrip("=")
+    try:
+        return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
+    except binascii.Error, ValueError:
+        return b""
