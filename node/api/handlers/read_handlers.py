@@ -41,7 +41,7 @@ from facechain.node.api.base.parameters import (
 from facechain.node.api.views.accounts import account_view, proposals_view, quota_view, roles_view
 from facechain.node.api.views.blocks import JsonObject, block_view, blocks_view
 from facechain.node.api.views.cached_image_lookup import image_json
-from facechain.node.api.views.checkpoints import checkpoints_view, links_view, other_votes_view
+from facechain.node.api.views.checkpoints import checkpoints_view, links_view, other_votes_view, overdue_view
 from facechain.node.api.views.data_sets import ids_view
 from facechain.node.api.views.equivocations import equivocations_view
 from facechain.node.api.views.image_registrations import find_places, visual_matches_view
@@ -52,7 +52,6 @@ from facechain.node.api.views.node_status import (
     stored_status,
     uploads_view,
 )
-from facechain.node.api.views.overdue import overdue_view
 from facechain.node.api.views.proposals import with_pending
 from facechain.node.api.views.provenance import provenance_view
 from facechain.node.api.views.signed_statements import (

@@ -13,7 +13,7 @@ from facechain.client.submitting import finality
 from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.api.base.limits import REGISTRATION_BLOCKS_MAX
 from facechain.node.api.views import overdue
-from facechain.node.api.views.overdue import OVERDUE_BLOCKS
+from facechain.node.api.views.checkpoints import OVERDUE_BLOCKS
 from facechain.node.settings.config import load_config
 from support.governance import ALICE, BOB, CAROL, LAB, governance
 from support.submitting import images
