@@ -6,7 +6,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.audit.not_found_reliability import why_cut_off
-from facechain.node.api.views.stale_tip import stale_tip_view
+from facechain.node.api.views.node_status import stale_tip_view
 from facechain.node.maintenance.doctor_status_checks import examine_status
 from support.chain import make_genesis
 from support.commands import output, report
