@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.node.chain.orphan_statements import Orphans
+from facechain.node.chain.relayed_statements import Orphans
 from facechain.node.peers.rules.address_relay import AddressAllowance, relay_targets
 from facechain.node.peers.rules.bans import BanList
 from facechain.node.sync.equivocation import Equivocations

@@ -201,8 +201,8 @@ USED: dict[str, Callable[[], float]] = {
 """How each row about messages, connections and addresses is found where it is used."""
 
 ELSEWHERE = {
-    "orphans": "tests/unit/node/chain/test_orphan_statements.py",
-    "orphan-bytes": "tests/unit/node/chain/test_orphan_statements.py",
+    "orphans": "tests/unit/node/chain/test_relayed_statements.py",
+    "orphan-bytes": "tests/unit/node/chain/test_relayed_statements.py",
     "pace": "tests/unit/node/wire/test_session_rules.py",
     "protected-group": "tests/unit/node/peers/rules/test_eviction.py",
     "protected-ping": "tests/unit/node/peers/rules/test_eviction.py",

@@ -2,7 +2,7 @@
 
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
-from facechain.node.chain.orphan_statements import Orphans
+from facechain.node.chain.relayed_statements import Orphans
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder
 
 
