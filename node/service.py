@@ -45,7 +45,7 @@ from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.final_block import FinalBlockRecord, FinalBlockWatch, LostBlock
 from facechain.node.chain.protocol_version_watch import VersionWatch
 from facechain.node.chain.reorg_watch import ReorgWatch
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.index.removals import DECISIONS, is_removal, is_revocation_in_force
 from facechain.node.index.role_holders import producers_at

@@ -51,14 +51,13 @@ from .connect_blocks import PlanExecution
 from .evicted_headers import ChainworkMark, EvictedHeaderReader, HeaderEviction
 from .header_load import load_headers
 from .listeners import Listeners
-from .net_tip_change import UpdateAccumulator
 from .pending_blocks import PendingBlocks
 from .producer_eligibility import check_producer_eligible, find_unauthorized_headers
 from .reorg_to_checkpoint import CheckpointSwitch, best_tip_through
 from .run_coroutines_inline import RunWork, run_here, run_synchronously
 from .slow_clock_warning import ClockWatch
 from .startup_check import StoredChainCorrupt, StoredHeights, check_genesis, check_tip, read_stored_height
-from .tip_change_types import ChainUpdate, ExecutedPlan, InvalidBlock
+from .tip_changes import ChainUpdate, ExecutedPlan, InvalidBlock, UpdateAccumulator
 
 PENDING_BYTES_MAX = 64 * 2**20
 """Maximum total size of the block bodies that wait in memory to be connected. Beyond it, they are written to disk."""

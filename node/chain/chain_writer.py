@@ -34,10 +34,9 @@ from .active_chain import ActiveChain
 from .block_template import Template
 from .checkpoint_votes import votes_among
 from .listeners import Listeners, call_logging_errors
-from .net_tip_change import UpdateAccumulator
 from .relayed_statements import Relayed, StatementIntake
 from .templates_on_unwritten_blocks import SpeculativeTemplates
-from .tip_change_types import ChainUpdate, ExecutedPlan
+from .tip_changes import ChainUpdate, ExecutedPlan, UpdateAccumulator
 from .write_lock import PriorityLock
 
 OnChecked = Callable[[Block], None]

@@ -32,7 +32,7 @@ from facechain.node.store.record_runs.absence_proof_trees import RunTrees, Store
 from facechain.node.store.schema import LEFT_TIP_KEY, Table, height_key
 
 from .checkpoint_votes import BlockPlace, encode_votes, votes_among
-from .tip_change_types import ExecutedPlan, InvalidBlock
+from .tip_changes import ExecutedPlan, InvalidBlock
 
 STEP_BODY_BYTES: Final = 64 * 2**20
 """Once a reorganisation has processed this many bytes of block bodies, it continues in a new transaction.

@@ -20,7 +20,7 @@ from facechain.consensus.chain import HeaderNode
 from facechain.node.mempool import Drop
 
 from .active_chain import ActiveChain
-from .tip_change_types import ChainUpdate
+from .tip_changes import ChainUpdate
 
 DEEP: Final = "deep-reorganisation"
 REFUSED: Final = "refused-fork"

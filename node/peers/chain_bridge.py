@@ -15,7 +15,7 @@ from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.relayed_statements import Relayed
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.mempool import Drop, MempoolRefusal
 from facechain.node.store.errors import StoreError

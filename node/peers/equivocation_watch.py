@@ -15,7 +15,7 @@ from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
 from facechain.node.mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
 from facechain.node.sync.equivocation import Equivocation, Equivocations

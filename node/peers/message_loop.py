@@ -19,7 +19,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.base.clocks import monotonic_ms
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import ChainWriter
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.image_store.exchange.peer_message_dispatch import ImageExchange
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.peers.rules.address_entry import Endpoint

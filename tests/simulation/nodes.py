@@ -22,7 +22,7 @@ from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time
 from facechain.node.chain.active_chain import ActiveChain, ChainPolicy
 from facechain.node.chain.relayed_statements import StatementIntake
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.mempool import Drop, DurableMempool, Submission
 from facechain.node.peers.peer_link_and_send_queue import PeerLink
 from facechain.node.peers.rules.address_book import AddressBook

@@ -18,7 +18,7 @@ from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import open_tip
 from facechain.node.chain.checkpoint_votes import votes_among
 from facechain.node.chain.relayed_statements import StatementIntake
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.mempool import DurableMempool
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.actions import Action, BlockReady, DropPeer, Punish, Send, StatementReceived

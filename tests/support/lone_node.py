@@ -18,7 +18,7 @@ from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.block_template import Template
 from facechain.node.chain.chain_writer import ChainWriter
 from facechain.node.chain.reorg_watch import ReorgWatch
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.mempool import Drop, Mempool, MempoolLimits, Submission
 from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.equivocation_watch import EquivocationWatch

@@ -19,7 +19,7 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Retract
 from facechain.consensus.statement import Statement
 from facechain.node.chain.chain_writer import ChainWriter
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.image_store.due.block_images import acceptable_images
 from facechain.node.image_store.due.find_missing_images import MissingImages
 from facechain.node.image_store.storage.combined_store import ImageFolders

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from facechain.node.chain.chain_writer import ChainWriter
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.image_store.due.catalogue import SetCatalogue
 from facechain.node.image_store.due.holdings import SetCount, SetHoldings, SetTally
 from facechain.node.image_store.due.operator_deletion import delete_marked

@@ -11,7 +11,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import ChainWriter
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.index import lazy_block
 from facechain.node.index.lazy_block import StoredBlock, blocks_in_memory
 from facechain.node.store.interface import Store

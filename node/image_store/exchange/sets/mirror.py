@@ -17,7 +17,7 @@ from itertools import count
 from typing import Final
 
 from facechain.node.chain.chain_writer import ChainWriter
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.image_store.due.catalogue import PublishedSet, SetCatalogue
 from facechain.node.image_store.due.contents import SetContents
 from facechain.node.image_store.due.holdings import Obstacle

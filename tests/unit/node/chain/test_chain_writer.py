@@ -14,7 +14,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain import active_chain as chainstate
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.chain_writer import ChainWriter, StorePaused
-from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.chain.tip_changes import ChainUpdate
 from facechain.node.store.errors import StoreFull
 from facechain.node.store.memory import MemoryStore, Operation
 from facechain.node.store.schema import Table

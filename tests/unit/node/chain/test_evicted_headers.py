@@ -9,7 +9,7 @@ from facechain.consensus.block import Block
 from facechain.consensus.header_tree_node import StoredHeaderNode
 from facechain.node.chain import evicted_headers, header_load
 from facechain.node.chain.active_chain import ActiveChain
-from facechain.node.chain.tip_change_types import InvalidBlock
+from facechain.node.chain.tip_changes import InvalidBlock
 from facechain.node.maintenance.verify import Level, VerifyReport, verify_reader
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import WORK_PREFIX

@@ -10,7 +10,7 @@ from facechain.consensus.payloads import Cancel
 from facechain.node.chain import active_chain as chainstate
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.run_coroutines_inline import run_synchronously
-from facechain.node.chain.tip_change_types import InvalidBlock
+from facechain.node.chain.tip_changes import InvalidBlock
 from facechain.node.index.chain_index import HEADER_FLAG_INVALID
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.store.errors import StoreFull
