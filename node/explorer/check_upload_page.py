@@ -1,6 +1,7 @@
 """Serves the page at `/audit` and `/detect`, on which visitors check an image, a proof file, or both together.
 
-A signed detection result is accepted in place of the proof file.
+A signed detection result is accepted in place of the proof file. An image is uploaded only when the visitor presses
+the button. Before that, `static/detect.js` hashes it in the browser and looks up only the hashes.
 """
 
 import base64
@@ -8,7 +9,7 @@ import json
 from collections.abc import Mapping
 from functools import partial
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Final
 
 from aiohttp import web
 
@@ -23,7 +24,7 @@ from facechain.node.api.handlers.server_config_and_context import ApiContext, co
 from .audit_result import audit_view, data_url
 from .batch_proof_check import check_batch_proof
 from .image_grid import source_of
-from .page_helpers import node_url, show_page, uploaded_files
+from .page_helpers import Page, node_url, show_page, uploaded_files
 from .portrait_check import Regenerated, check_portrait
 from .proof_check import check_proof, is_proof
 from .signed_result_check import check_signed_result
@@ -131,3 +132,15 @@ def _displayed_files(detection: Detection | None, proof: dict[str, Any] | None) 
     """Return the file hashes of the registered images that the result page displays."""
     shown = [] if detection is None or detection.registration is None else [detection.registration.file_hash]
     return shown if proof is None or "file_hash" not in proof else [*shown, bytes.fromhex(proof["file_hash"])]
+
+
+async def detect_upload(request: web.Request) -> web.Response:
+    """Check an image or proof file posted to `/detect`, and show the result. An unreadable image gives status 400."""
+    return await audit_image(request, unreadable_status=HTTPStatus.BAD_REQUEST)
+
+
+PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
+    ("GET", "/detect", audit_form),
+    ("POST", "/detect", detect_upload),
+)
+"""The pages that a node serves even if it offers only detection."""

@@ -30,7 +30,7 @@ from facechain.node.api.views.provenance import provenance_view
 from facechain.node.api.views.revocation_status import revocation_status_view
 from facechain.node.settings.genesis_file import params_to_json
 
-from . import detect_page, gallery_pages
+from . import check_upload_page, gallery_pages
 from .batch_labels import LabelCache
 from .block_list import BlockList, kind_label
 from .block_strip import BlockStrip
@@ -355,7 +355,7 @@ def add_pages(app: web.Application) -> None:
     add_portrait_checks(app)
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only
-    others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detect_page.detect_form),)
-    for method, path, handler in (*others, *detect_page.PAGES):
+    others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", audit_form),)
+    for method, path, handler in (*others, *check_upload_page.PAGES):
         app.router.add_route(method, path, as_page(handler))
     app.router.add_get("/static/{name}", static)

@@ -7,7 +7,7 @@ from facechain.consensus.statement import BatchHeader
 from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.openapi import PATH as OPENAPI_PATH
 from facechain.node.api.routes import ROUTES
-from facechain.node.explorer import detect_page, gallery_pages, pages
+from facechain.node.explorer import check_upload_page, gallery_pages, pages
 from facechain.node.index.chain_index import ChainReader
 from support.chain import SUBMITTER, seed
 from support.producer_rounds import round_name
@@ -70,6 +70,6 @@ def every_get(chain: ChainReader, number: int) -> dict[str, str]:
         "/v1/statements/{model}/withdrawals": f"/v1/statements/{header.model.hex()}/withdrawals",
     }
     rows = [(route.method, route.path) for route in ROUTES if route.path != "/v1/events"]
-    rows += [row[:2] for row in (*pages.PAGES, *gallery_pages.PAGES, *detect_page.PAGES)]
+    rows += [row[:2] for row in (*pages.PAGES, *gallery_pages.PAGES, *check_upload_page.PAGES)]
     patterns = [*(path for method, path in rows if method == "GET"), "/thumbnail/{hash}", OPENAPI_PATH]
     return {path: re.sub(r"\{(\w+)\}", lambda found: values[found[1]], path) for path in patterns} | special

@@ -22,7 +22,7 @@ from facechain.consensus.statement import Statement, group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.node.api.routes import ROUTES
-from facechain.node.explorer import detect_page, gallery_pages, pages
+from facechain.node.explorer import check_upload_page, gallery_pages, pages
 from facechain.node.image_store.due.unservable_files import WithheldFiles
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.operator_hidden import HiddenImages, HiddenStatements, hide_statement
@@ -135,7 +135,7 @@ async def showing(served: Served, batch: Published, *others: Statement, text: st
         "text": ["user-17"],
     }
     table = [(route.method, route.path) for route in ROUTES if route.path != "/v1/events"]
-    table += [row[:2] for row in (*pages.PAGES, *gallery_pages.PAGES, *detect_page.PAGES)]
+    table += [row[:2] for row in (*pages.PAGES, *gallery_pages.PAGES, *check_upload_page.PAGES)]
     found = set()
 
     async def ask(name, method, path, **options):
