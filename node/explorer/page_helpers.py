@@ -2,16 +2,17 @@
 
 import re
 import shlex
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextvars import ContextVar
-from typing import Any
-from urllib.parse import quote
+from typing import Any, Final
+from urllib.parse import quote, urlencode
 
 from aiohttp import HttpVersion11, web
 from aiohttp.typedefs import Handler
 
 from facechain.consensus.audit.not_found_reliability import why_cut_off
 from facechain.consensus.base.display import size_text
+from facechain.media.dataset.link import parse_visited_link
 from facechain.node.api.auth.admin_access import is_proxied
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.parameters import receiving_body
@@ -23,13 +24,15 @@ from facechain.node.settings.value_types import PEER_PORT, Endpoint
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from facechain.system.command_lines import quote_url
 
-from .link_redirects import link_redirect
 from .rendering import render
 
 Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 _partial_answers_before: ContextVar[int] = ContextVar("partial_answers_before")
 """The catalogue's count of partial answers when the request began. If it has grown, the page may lack entries."""
+
+_ANY_NODE: Final = "http://node"
+"""Stands in for the node's address, which the redirect does not name."""
 
 
 async def show_page(request: web.Request, template: str, **values: Any) -> web.Response:
@@ -153,3 +156,36 @@ async def not_found_as_page(request: web.Request, handler: Handler) -> web.Strea
         response = await show_page(request, "error.html", problem=problem)
         response.set_status(problem.status)
         return response
+
+
+def link_redirect(request: web.Request, root: str) -> web.Response | None:
+    """Return a redirect to the page that a damaged link means, or None if there is nothing to correct.
+
+    `root` is the relative URL of the site's root. The redirect keeps the link's network, so the page still refuses
+    the link of another network.
+
+    A mail or a paper may damage a batch's link, for example with a full stop or a backslash. The link is read by
+    the parser that `facechain fetch` uses. Only requests that have failed come here.
+    """
+    if request.method not in {"GET", "HEAD"}:
+        return None
+    try:
+        link, others = parse_visited_link(_ANY_NODE + request.raw_path)
+    except ValueError:
+        return None
+    if link.node.rstrip("/") != _ANY_NODE:
+        return None
+    page = f"statement/{link.batch.hex()}"
+    network = [] if link.network is None else [("network", link.network.hex())]
+    if request.path.lower() == f"/{page}" and _comparable(request.query.items()) == _comparable(
+        network + others
+    ):
+        return None
+    mirrors = [("mirrors", ",".join(link.mirrors))] if link.mirrors else []
+    query = urlencode(network + others + mirrors, safe=":/,", errors="replace")
+    return web.Response(status=302, headers={"Location": f"{root}{page}?{query}".removesuffix("?")})
+
+
+def _comparable(parameters: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
+    """Return parameters in a form in which the differences that no page cares about disappear."""
+    return {(name, value.lower()) for name, value in parameters if name != "mirrors"}
