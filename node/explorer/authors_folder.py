@@ -1,9 +1,10 @@
 """Prepares the README, the groups of files and the names of images that a batch's page shows for a published folder."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Self
 from urllib.parse import urlencode
 
@@ -22,13 +23,15 @@ from facechain.system.errors import FileRejected
 from .file_groups import FileGroup, groups_of
 from .image_grid import is_published_file
 from .readme_html import FileLink, readme_html, readme_opening, readme_paths, readme_plain_text
-from .readme_links import linked_files
 from .revocation_status import ImageStatuses
 from .set_indexes import SMALL_IMAGES, PageIndexes
 
 RECOUNT_MS: Final = 600_000
 """Thousands of attachments take seconds to look up, so what other batches withhold of them is noticed only this often."""
 _HASH_IN_SET_BYTES: Final = 128
+
+_FILE_BYTES: Final = 512
+"""An estimate of the memory for one entry, apart from its path."""
 
 
 def folder_view(
@@ -206,3 +209,48 @@ def _image_paths(
 def _file_hashes(snapshot: ChainSnapshot, parts: Sequence[bytes]) -> Iterator[bytes]:
     for _, statement in filter(None, map(snapshot.chain.statement, parts)):
         yield from ImageBatch.decode(statement.payload).records.file_hashes()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LinkedFiles:
+    """Those of a README's paths that its folder has, whether or not this node serves them."""
+
+    files: Mapping[str, ListedFile]
+    folders: frozenset[str]
+    image_folders: frozenset[str] = frozenset()
+    """The folders that have registered images, and so can be filtered by."""
+
+    @property
+    def memory_bytes(self) -> int:
+        return sum(_FILE_BYTES + 4 * len(path) for path in (*self.files, *self.folders, *self.image_folders))
+
+
+def linked_files(
+    snapshot: ChainSnapshot, folder: ServedFolder, paths: Collection[str], indexes: PageIndexes
+) -> LinkedFiles:
+    """Look up the `paths` that a folder's README links to. None is found until the file list has been searched."""
+    found, key = None, ("readme", folder.recorded.digest)
+    if paths:
+        search = partial(_search_links, folder, frozenset(paths))
+        found = indexes.get(snapshot, key, search, images=0, file_bytes=folder.recorded.size_bytes)
+    return found or LinkedFiles(files={}, folders=frozenset())
+
+
+def _search_links(
+    folder: ServedFolder, paths: frozenset[str], _snapshot: ChainSnapshot
+) -> LinkedFiles | None:
+    files, folders, previous = {}, {False: set[str](), True: set[str]()}, {False: "", True: ""}
+    try:
+        for file in folder.stored_list.files():
+            if file.path in paths:
+                files[file.path] = file
+            parent = file.path.rpartition("/")[0]
+            # The list is sorted, so the parents that the previous file of this kind has too were looked at already.
+            while parent and not previous[file.is_image].startswith(f"{parent}/"):
+                if parent in paths:
+                    folders[file.is_image].add(parent)
+                parent = parent.rpartition("/")[0]
+            previous[file.is_image] = file.path
+    except FileRejected, OSError:
+        return None
+    return LinkedFiles(files=files, folders=frozenset(folders[False]), image_folders=frozenset(folders[True]))
