@@ -26,8 +26,7 @@ from .batch_proof_check import check_batch_proof
 from .image_grid import source_of
 from .page_helpers import Page, node_url, show_page, uploaded_files
 from .portrait_check import Regenerated, check_portrait
-from .proof_check import check_proof, is_proof
-from .signed_result_check import check_signed_result
+from .proof_check import check_proof, check_signed_result, is_proof
 
 
 async def audit_form(request: web.Request) -> web.Response:

@@ -1,9 +1,11 @@
-"""Checks a proof file that a visitor uploaded, and builds the values that the result page shows.
+"""Checks a proof file or a signed detection result that a visitor uploaded, and builds the values for the result page.
 
-The checks are those of `facechain verify`. The node's own chain is taken to be the genuine one.
+The checks are those of `facechain verify`. The node's own chain is taken to be the genuine one. For a signed
+result, the node trusts its own key, and the certificates on its trust list.
 """
 
-from typing import Any, Final
+from operator import index
+from typing import TYPE_CHECKING, Any, Final
 
 from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.audit.batch_evidence import MAGIC as BATCH_MAGIC
@@ -12,8 +14,11 @@ from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.judgement import TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import MAGIC, Evidence
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.image_records import Record
 from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.marks.certificates import name_of
+from facechain.media.verdict.signed_result import FILE_BYTES_MAX, MEANING, InvalidResultError, verify_result
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.revocation_status import reasons_view
 from facechain.node.proofs.left_out_images import LeftOut
@@ -24,6 +29,11 @@ from .revocation_status import ImageStatuses, current_reasons, is_out_of_date
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)
 WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
 """Names of the checks that fail when a proof is valid but belongs to a different image."""
+
+if TYPE_CHECKING:
+    from facechain.consensus.audit.revocation import Reason
+    from facechain.node.api.base.chain_snapshot import ChainSnapshot
+    from facechain.node.api.handlers.server_config_and_context import ApiContext
 
 
 def is_proof(data: bytes) -> bool:
@@ -99,3 +109,56 @@ def _subject(record: Record, upload: Upload | None) -> Subject:
     if upload.file_hash == record.file_hash:
         return Subject(file_hash=upload.file_hash)
     return Subject(pixel_hash=upload.pixel_hash or bytes(len(record.pixel_hash)), file_hash=upload.file_hash)
+
+
+async def check_signed_result(context: ApiContext, data: bytes, file_hash: bytes | None) -> dict[str, Any]:
+    """Verify the signed result `data`, and return the variables for the HTML template of the result page.
+
+    `file_hash` is the SHA-256 of the image that the visitor sent with it, if any.
+    """
+    saved = await context.reader.run(lambda: _verify_signed_result(context, data, file_hash))
+    if saved["verdict"] in {"failed", "other-file"}:
+        return saved
+    registration = saved["signed"].detection.get("registration")
+    later = await context.reader.view(lambda snapshot: _later_reasons(snapshot, registration))
+    return saved | {"later_reasons": reasons_view(later)}
+
+
+def _later_reasons(snapshot: ChainSnapshot, registration: Any) -> tuple[Reason, ...]:
+    """Return what speaks against a signed result's registration now, if the result does not show it.
+
+    `registration` is None if the signer found none. Anyone can sign a result, so it may also be malformed.
+    """
+    try:
+        batch, pixels = bytes.fromhex(registration["batch"]), bytes.fromhex(registration["pixel_hash"])
+        stated, position = Result(registration["result"]), index(registration["record_index"])
+    except KeyError, TypeError, ValueError:
+        return ()
+    if not len(batch) == len(pixels) == HASH_BYTES:
+        return ()
+    current = current_reasons(snapshot, snapshot.revocations(), batch, (position, pixels)) or ()
+    return current if is_out_of_date(stated, current) else ()
+
+
+def _verify_signed_result(context: ApiContext, data: bytes, file_hash: bytes | None) -> dict[str, Any]:
+    if len(data) > FILE_BYTES_MAX:
+        return {"verdict": "failed", "detail": f"the file is larger than {FILE_BYTES_MAX:,} bytes"}
+    try:
+        signed = verify_result(data)
+    except InvalidResultError as error:
+        return {"verdict": "failed", "detail": error.message}
+    is_own = context.config.result_signer.has_signed(signed)
+    is_trusted = is_own or signed.distrust(roots=context.config.trust_lists.signers) is None
+    name = name_of(signed.certificates[0]) if signed.certificates else ""
+    is_other_file = file_hash not in {None, signed.file_hash}
+    texts = (signed.detection["headline"], *signed.detection["notes"], *signed.detection["not_checked"])
+    return {
+        "verdict": "other-file" if is_other_file else "verified" if is_trusted else "unvouched",
+        "signer": "this node" if is_own else name,
+        "signed": signed,
+        "texts": [
+            text.encode(errors="replace").decode() for text in texts
+        ],  # JSON can hold half a surrogate pair
+        "is_compared": file_hash is not None,
+        "meaning": MEANING,
+    }
