@@ -29,9 +29,8 @@ from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.index.chain_index import Place
 from facechain.node.proofs.left_out_images import spread
 
-from .batch_facts import ShownPart, facts_view
+from .batch_facts import ShownPart, facts_view, generator_view
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
-from .batch_model import generator_view
 from .cluster_index import cluster_index, cluster_tiles
 from .folder_index import FolderIndex
 from .image_grid import Page, add_revocation_status, covers, face_view, paginate
