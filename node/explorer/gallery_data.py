@@ -33,9 +33,8 @@ from facechain.node.index.catalogue import Catalogue, CatalogueEntry
 from facechain.node.proofs.related_statements import RelatedStatements
 
 from .image_grid import covers
-from .revocation_status import ImageStatuses
+from .revocation_status import ImageStatuses, withdrawal_view
 from .role_history import role_periods
-from .withdrawal_date import withdrawal_view
 
 if TYPE_CHECKING:
     import numpy as np

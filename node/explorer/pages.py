@@ -43,13 +43,13 @@ from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, network_page, node_url, peer_address, root_of, show_page
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
+from .revocation_status import withdrawal_view
 from .role_history import role_periods
 from .search import FOUND_MAX, find, hash_digits, is_full_hash, pasted_name, wanted_height
 from .set_indexes import INDEXES, PageIndexes, SetIndexes
 from .set_parts import SetParts
 from .statement_page import LABELS, PAGE_MAX, statement
 from .thumbnails import add_thumbnails
-from .withdrawal_date import withdrawal_view
 
 DATA_SETS_AT_HOME: Final = 6
 BATCHES_OF_A_KEY: Final = 3

@@ -1,19 +1,24 @@
-"""Works out quickly whether each of the many images on an explorer page has been withdrawn or disputed.
+"""Works out whether and when the images and statements on an explorer page have been withdrawn or disputed.
 
-Most images were registered only once, and no other statement refers to them individually. Such an image has
-the same status as its batch, so the batch is checked only once.
+A page can have many images. Most images were registered only once, and no other statement refers to them
+individually. Such an image has the same status as its batch, so the batch is checked only once.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import Result, result_of
-from facechain.consensus.audit.revocation import Reason
+from facechain.consensus.audit.revocation import WITHDRAWING_STAGES, Reason
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Stage
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.views.batch_summary import SummaryReader
 from facechain.node.index.chain_index import RecordPlace
 from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.batch_removals import withdrawing_stages
 from facechain.node.proofs.left_out_images import LeftOut
+from facechain.node.proofs.related_statements import RelatedStatements
 from facechain.node.proofs.revocation_status import RevocationReader
 
 
@@ -103,3 +108,35 @@ def is_out_of_date(stated: Result, current: Sequence[Reason] | None) -> bool:
     """Return whether the result of `current_reasons` is worse than what an uploaded proof or signed result states."""
     is_open = stated in {Result.VERIFIED, Result.DISPUTED}
     return is_open and result_of(current or ()) not in {Result.VERIFIED, stated}
+
+
+def withdrawal_view(
+    snapshot: ChainSnapshot, statement: bytes, record: int | None = None
+) -> dict[str, Any] | None:
+    """Return the height and time of the first block that withdrew a batch, a stage, or the image `record` of a batch.
+
+    The withdrawal of its model or training data counts too. Return None if no withdrawal is in force.
+    """
+    entries = map(snapshot.state.stage, (statement, *_sources(snapshot, statement)))
+    heights = [entry.retracted_height for entry in entries if entry is not None and entry.retracted_height]
+    if record is not None:
+        heights += (
+            place.height for place, _ in RelatedStatements(snapshot.chain).retractions(statement, record)
+        )
+    if not heights:
+        return None
+    return {"height": min(heights), "time_ms": snapshot.header_at(min(heights)).header.time_ms}
+
+
+def _sources(snapshot: ChainSnapshot, statement: bytes) -> Iterator[bytes]:
+    """Yield the ids of the models and training data that a batch or a stage was made from."""
+    chain = snapshot.chain
+    if (place := chain.place_of(statement)) is None:
+        return
+    header = chain.header_at(place)[1]
+    if header.batch is not None:
+        yield from withdrawing_stages(chain, header.batch)
+    elif header.kind is Kind.STAGE and (stage := chain.statement_at(place)) is not None:
+        for source in Stage.decode(stage.payload).inputs:
+            if (entry := snapshot.state.stage(source)) is not None and entry.stage_type in WITHDRAWING_STAGES:
+                yield source

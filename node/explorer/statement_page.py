@@ -28,9 +28,8 @@ from .batch_labels import LabelCache
 from .block_list import erasure_in, kind_label
 from .image_grid import face_page
 from .page_helpers import link_view, show_page
-from .revocation_status import ImageStatuses
+from .revocation_status import ImageStatuses, withdrawal_view
 from .set_indexes import INDEXES, PageIndexes
-from .withdrawal_date import withdrawal_view
 
 PAGE_MAX: Final = 10_000_000
 LABELS: Final[web.AppKey[LabelCache]] = web.AppKey("labels", LabelCache)
