@@ -43,8 +43,7 @@ from facechain.node.image_store.exchange.on_demand import FetchBusy, OnDemandFet
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.image_store.storage.comparison_thumbnails import References
 from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable
-from facechain.node.index.stale_statements import StaleStatements
-from facechain.node.index.stale_withdrawals import StaleWithdrawals
+from facechain.node.index.stale_statements import StaleStatements, StaleWithdrawals
 from facechain.node.proofs.absence import AbsenceProver
 from facechain.node.proofs.proof_file_builder import ProofFiles
 from facechain.node.proofs.role_and_header_proofs import HeaderProver
