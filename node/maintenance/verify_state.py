@@ -5,27 +5,179 @@ names, checks the state root at every height, and rebuilds the oldest state's tr
 replays all blocks from block 0 instead.
 """
 
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import chain
+from typing import Final
 
+import lmdb
+
+from facechain.consensus import pixel_hash_index as rules
 from facechain.consensus.base import history_tree, merkle, sparse_merkle
+from facechain.consensus.base.hashing import HASH_BYTES
 from facechain.consensus.base.kv import Bucket, Delta
 from facechain.consensus.block import Header, SealedHeader
 from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.pixel_hash_index import Run, run_root, sorted_hashes
 from facechain.consensus.state import TREES, state_root, sub_roots, tree_key
 from facechain.consensus.state_transition import genesis_block
 from facechain.consensus.validation import connect_block
 from facechain.node.store.errors import NOTHING
+from facechain.node.store.interface import Reader
+from facechain.node.store.lmdb_store import NEW_FORMAT
+from facechain.node.store.record_runs.absence_proof_trees import rows_of
 from facechain.node.store.schema import Table
+from facechain.system.files.temporary import temporary_folder
 
 from .errors import StoreDamage, check_same, compare_rows, damage_at
 from .progress import STEP_ROWS, with_progress
 from .verify_index import read_body
-from .verify_replayed_pixel_index import ReplayedRuns
 from .verify_report import Level, VerifyContext
-from .verify_temporary_state import ScratchState, with_scratch_state
+
+MAP_BYTES: Final = 1 << 38
+"""The largest map that is tried. A map takes address space, which `ulimit -v` may limit, even while it is empty."""
+MAP_BYTES_MIN: Final = 16 << 20
+MAP_BYTES_PER_ROW: Final = 512
+"""About three times what a row of the ledger state usually takes in LMDB."""
+
+KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.MERGE_FAN_IN
+"""While `db verify` replays the chain, it keeps a sorted list of pixel hashes in memory only up to this length.
+
+A list is needed again when it is merged with newer ones, which is unlikely for longer lists.
+"""
 
 _HISTORY_SIZE = b"size"
+
+
+class ScratchState:
+    """A temporary ledger state on which `db verify` applies and undoes blocks without changing the store.
+
+    Create it with :func:`scratch_state`.
+
+    It is kept in an LMDB file, so that its size is not limited by memory.
+    """
+
+    def __init__(self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database]) -> None:
+        self._transaction = transaction
+        self._databases = databases
+
+    def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
+        """Return the value under `key`, None when there is none."""
+        return self._transaction.get(key, db=self._databases[bucket])
+
+    def put(self, bucket: Bucket, key: bytes, value: bytes, /) -> None:
+        """Store `value` under `key`."""
+        self._transaction.put(key, value, db=self._databases[bucket])
+
+    def rows(self, bucket: Bucket, /) -> Iterator[tuple[bytes, bytes]]:
+        """Yield every (key, value) pair in one table of the state, in ascending order of keys."""
+        with self._transaction.cursor(self._databases[bucket]) as cursor:
+            yield from cursor
+
+    def apply(self, delta: Delta) -> None:
+        """Apply a block's state changes. Raises ValueError if a change's old value differs from the current one."""
+        for change in delta:
+            if self.get(change.bucket, change.key) != change.old:
+                raise ValueError(f"change of {change.bucket} {change.key.hex()}: it replaces another value")
+            if change.new is None:
+                self._transaction.delete(change.key, db=self._databases[change.bucket])
+            else:
+                self.put(change.bucket, change.key, change.new)
+
+
+@contextmanager
+def scratch_state(map_bytes: int = MAP_BYTES) -> Iterator[ScratchState]:
+    """Open an empty temporary state of at most `map_bytes`, which is deleted when the `with` block ends."""
+    with (
+        temporary_folder() as folder,
+        lmdb.Environment(
+            str(folder),
+            map_size=map_bytes,
+            max_dbs=len(Bucket),
+            sync=False,
+            lock=False,
+            lib_version=NEW_FORMAT,
+        ) as environment,
+    ):
+        databases = {str(bucket): environment.open_db(bucket.encode()) for bucket in Bucket}
+        transaction = environment.begin(write=True)
+        try:
+            yield ScratchState(transaction, databases)
+        finally:
+            transaction.abort()
+
+
+def with_scratch_state[ResultT](reader: Reader, work: Callable[[ScratchState], ResultT]) -> ResultT:
+    """Call `work` with an empty temporary state that is sized for the store of `reader`, and return its result.
+
+    If the state fills up, `work` is called again with a larger, empty one.
+    """
+    map_bytes = MAP_BYTES_MIN + MAP_BYTES_PER_ROW * sum(reader.count(bucket) for bucket in Bucket)
+    while map_bytes < MAP_BYTES:
+        with suppress(lmdb.MapFullError), scratch_state(map_bytes) as state:
+            return work(state)
+        map_bytes *= 2
+    with scratch_state(map_bytes) as state:
+        return work(state)
+
+
+class ReplayedRuns:
+    """The index of registered pixel hashes as it was at the block that `db verify` is replaying.
+
+    It implements `consensus.pixel_hash_index.RunSource`.
+
+    The replay needs it because blocks commit to its Merkle roots. The index consists of *runs*, sorted lists that
+    each cover a range of blocks. To limit memory, large runs are dropped, and are read from the store being checked
+    if they are needed again.
+    """
+
+    def __init__(self, reader: Reader) -> None:
+        """Start with an empty index of pixel hashes. `reader` reads the store that is being verified."""
+        self._reader = reader
+        self._live: list[Run] = []
+        self._hashes: dict[int, bytes] = {}
+        """The pixel hashes of each sorted list (run) that is in memory, concatenated.
+
+        The key is the height of the first block that the run covers.
+        """
+
+    def add(self, height: int, pixel_hashes: Iterable[bytes]) -> None:
+        """Add a newly connected block's pixel hashes to the index, as a new sorted list (run).
+
+        The newest runs are then merged if the consensus rules require it.
+        """
+        hashes = sorted_hashes(pixel_hashes)
+        if not hashes:
+            return
+        self._evict_large_run()
+        self._live.append(Run.of_block(height, len(hashes) // HASH_BYTES))
+        self._hashes[height] = hashes
+        while rules.is_merge_due(group := self._live[-rules.MERGE_FAN_IN :]):
+            parts = [self._take(run) for run in group]
+            self._live[-rules.MERGE_FAN_IN :] = [Run.over(group)]
+            self._hashes[group[0].first] = sorted_hashes(
+                part[at : at + HASH_BYTES] for part in parts for at in range(0, len(part), HASH_BYTES)
+            )
+
+    def runs(self) -> Sequence[Run]:
+        """Return the sorted lists of pixel hashes (runs) for the blocks replayed so far, oldest first."""
+        return tuple(self._live)
+
+    def root(self, run: Run) -> bytes:
+        """Return the Merkle root of `run`, one of the sorted lists of pixel hashes that make up the index."""
+        return run_root(self._hashes.get(run.first) or self._read(run))
+
+    def _evict_large_run(self) -> None:
+        if self._live and self._live[-1].rows > KEPT_ROWS_MAX:
+            self._hashes.pop(self._live[-1].first, None)
+
+    def _take(self, run: Run) -> bytes:
+        return self._hashes.pop(run.first, b"") or self._read(run)
+
+    def _read(self, run: Run) -> bytes:
+        hashes: bytes = rows_of(self._reader, run)[:, :HASH_BYTES].tobytes()
+        return hashes
 
 
 class AllVerified:

@@ -9,7 +9,7 @@ import pytest
 from facechain.consensus.base.kv import Bucket, Delta
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.index.chain_index import TIP_KEY
-from facechain.node.maintenance import verify_temporary_state
+from facechain.node.maintenance import verify_state
 from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.maintenance.verify import Level, VerifyReport, verify_store
@@ -229,13 +229,11 @@ def test_a_torn_page_is_found_before_lmdb_sees_the_file(tmp_path: Path, stored: 
 
 @pytest.mark.parametrize("is_too_small", [False, True])
 def test_the_temporary_state_is_sized_for_the_store_and_grows(tmp_path, stored, monkeypatch, is_too_small):
-    expected, sizes, open_state = check(tmp_path), [], verify_temporary_state.scratch_state
-    monkeypatch.setattr(
-        verify_temporary_state, "scratch_state", lambda size: sizes.append(size) or open_state(size)
-    )
+    expected, sizes, open_state = check(tmp_path), [], verify_state.scratch_state
+    monkeypatch.setattr(verify_state, "scratch_state", lambda size: sizes.append(size) or open_state(size))
     if is_too_small:
-        monkeypatch.setattr(verify_temporary_state, "MAP_BYTES_MIN", 4096)
-        monkeypatch.setattr(verify_temporary_state, "MAP_BYTES_PER_ROW", 0)
+        monkeypatch.setattr(verify_state, "MAP_BYTES_MIN", 4096)
+        monkeypatch.setattr(verify_state, "MAP_BYTES_PER_ROW", 0)
     assert check(tmp_path) == expected
     assert max(sizes) < 64 << 20
     assert (len(set(sizes)) > 1) is is_too_small
