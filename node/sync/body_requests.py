@@ -6,27 +6,70 @@ whose bodies are withheld thus cannot block another. A body that its header show
 requested. `body_sync` handles the replies.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from heapq import nsmallest
 from itertools import tee
 from typing import Final
 
 from facechain.consensus.block import EMPTY_BODY, Block, SealedHeader
 from facechain.consensus.chain import HeaderNode
-from facechain.node.wire.limits import MAX_INVENTORY
+from facechain.node.wire.limits import CHUNK_BYTES, MAX_INVENTORY
 from facechain.node.wire.messages import GetBody, GetLeaves, GetStatements
 
 from .actions import Action, BlockReady, PeerId, Send
 from .bodies_to_download import BodiesToDownload, ChainPath
 from .body_assembly import BodyAssembly
-from .body_download_limit import BodyBudget
 from .body_download_state import Download, Downloads, ReadyBlock
 from .download_stall_detection import WindowStall
 from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer
 from .relay_counts import RelayCounts
 from .request_timeouts import SHARED_LINE_SECONDS
 
+UNKNOWN_BODY_BYTES: Final = CHUNK_BYTES
+"""Size in bytes assumed for a block body whose real size is not known yet.
+
+It equals the most that a peer can send in one reply.
+"""
+
 EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
+
+
+def expected_bytes(assembly: BodyAssembly) -> int:
+    """Return the full size of a block body, or an estimate if its size is not yet known."""
+    return UNKNOWN_BODY_BYTES if assembly.leaves is None else assembly.byte_count
+
+
+class BodyBudget:
+    """Enforces the limit on the total bytes of block bodies being downloaded.
+
+    A requested body counts with its full size, or as one chunk while its size is unknown. A partial body with no
+    pending request counts with the bytes received so far. One body is always allowed, however large.
+    """
+
+    def __init__(
+        self, assemblies: Mapping[bytes, BodyAssembly], asked: Container[bytes], limit_bytes: int
+    ) -> None:
+        """Limit the block bodies being downloaded to `limit_bytes` in total.
+
+        `assemblies` maps block hashes to partly downloaded bodies. `asked` contains the hashes of the blocks
+        with a pending request.
+        """
+        self._assemblies = assemblies
+        self._asked = asked
+        self._limit_bytes = limit_bytes
+
+    def has_room(self, assembly: BodyAssembly) -> bool:
+        """Return whether this block body can be requested without exceeding the size limit on all downloads together."""
+        total, others = expected_bytes(assembly), 0
+        for block_hash, other in self._assemblies.items():
+            if other is assembly:
+                continue
+            if block_hash in self._asked:
+                others += 1
+                total += max(expected_bytes(other), other.received_bytes)
+            else:
+                total += other.received_bytes
+        return not others or total <= self._limit_bytes
 
 
 class BodyRequester:

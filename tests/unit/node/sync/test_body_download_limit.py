@@ -4,9 +4,9 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
-from facechain.node.sync import body_download_limit
+from facechain.node.sync import body_requests
 from facechain.node.sync.body_assembly import BodyAssembly
-from facechain.node.sync.body_download_limit import BodyBudget, expected_bytes
+from facechain.node.sync.body_requests import BodyBudget, expected_bytes
 from facechain.node.sync.synchronizer import SyncLimits
 from facechain.node.wire import messages as wire
 from facechain.node.wire import reply_packing
@@ -25,7 +25,7 @@ def builder() -> ChainBuilder:
 @pytest.fixture
 def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reply_packing, "CHUNK_BYTES", CHUNK)
-    monkeypatch.setattr(body_download_limit, "UNKNOWN_BODY_BYTES", CHUNK)
+    monkeypatch.setattr(body_requests, "UNKNOWN_BODY_BYTES", CHUNK)
 
 
 def mine(builder: ChainBuilder, count: int, statements: int) -> list[Block]:
@@ -99,7 +99,7 @@ def test_what_a_body_counts_as(builder: ChainBuilder) -> None:
     (second,) = mine(builder, 1, 3)
     unknown, known = BodyAssembly(block.sealed), BodyAssembly(second.sealed)
     known.set_leaves(second.body.leaves(), second.body.byte_count())
-    assert expected_bytes(unknown) == body_download_limit.UNKNOWN_BODY_BYTES
+    assert expected_bytes(unknown) == body_requests.UNKNOWN_BODY_BYTES
     assert expected_bytes(known) == second.body.byte_count()
     both = {block.hash: unknown, second.hash: known}
     size = expected_bytes(unknown) + expected_bytes(known)
