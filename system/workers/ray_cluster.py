@@ -1,19 +1,23 @@
 """Joins a Ray cluster, or starts one on this machine. It needs the extra `ray`."""
 
+import json
 import logging
 import os
+import re
 import signal
+import subprocess
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
+from dataclasses import dataclass
 from typing import Any, Final
 
 from facechain.consensus.base.steps import Step
 from facechain.system.errors import ConfigError, MissingPackageError
 from facechain.system.install_advice import install_advice
 
-from .ray_trial import ConnectionFailure, try_connecting
+from .python_process import can_start
 
 _OWN_CLUSTER: Final = "local"
 """The address with which Ray starts a new cluster. Given none, it would join one that `ray start` left running."""
@@ -21,6 +25,21 @@ _FROM_OUTSIDE: Final = "use the port of Ray Client, as in --ray-address ray://HO
 _ATTEMPTS: Final = 3
 """How often Ray Client is asked for a session. Its server loses about one in ten to a race (Ray's issue 63202)."""
 _log: Final = logging.getLogger(__name__)
+
+_JOINS_AS_A_NODE: Final = re.compile(r"auto|[^/]+:[0-9]+")
+_OUTCOME: Final = "facechain-ray-trial "
+_PROGRAM: Final = f"""
+import json, sys
+sys.path[:] = sys.argv[2:]
+try:
+    import ray
+    ray.init(address=sys.argv[1], log_to_driver=False)
+    ray.shutdown()
+    outcome = None
+except Exception as error:
+    outcome = [type(error).__name__, str(error)]
+print("\\n" + {_OUTCOME!r} + json.dumps(outcome), flush=True)
+"""
 
 
 @contextmanager
@@ -161,3 +180,35 @@ def cluster_cores() -> int:
     import ray
 
     return max(1, int(ray.cluster_resources().get("CPU", 0)))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConnectionFailure:
+    """The class and the text of the error with which connecting failed. Both are empty if Ray crashed."""
+
+    kind: str = ""
+    text: str = ""
+
+
+def try_connecting(address: str) -> ConnectionFailure | None:
+    """Return why this machine cannot join the cluster at `address`, or None if it can or there is no such risk.
+
+    The connection is tried in a process of its own. With `HOST:PORT`, Ray expects to find one of the cluster's
+    nodes on this machine. If it cannot reach that node's sockets, its native code ends the process with a stack
+    trace, which no Python code can catch.
+    """
+    if not (_JOINS_AS_A_NODE.fullmatch(address) and can_start()):
+        return None
+    trial = subprocess.run(
+        [sys.executable, "-P", "-c", _PROGRAM, address, *map(str, sys.path)],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        encoding="utf-8",
+        errors="replace",
+        check=False,
+    )
+    _, found, rest = trial.stdout.rpartition(_OUTCOME)
+    if not found:
+        return ConnectionFailure()
+    outcome = json.loads(rest.partition("\n")[0])
+    return None if outcome is None else ConnectionFailure(kind=outcome[0], text=outcome[1])
