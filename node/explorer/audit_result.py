@@ -14,13 +14,11 @@ from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.verdict.registry_search import Lookup
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.limits import CLAIMS_MAX, PHASH_BITS, PHASH_MATCH_DISTANCE, PHASH_PAIRS_MEASURED
-from facechain.node.api.handlers.detection import DROPPED, Upload
+from facechain.node.api.handlers.detection import Upload
 from facechain.node.api.views.image_registrations import claim_view, search_perceptual_hash
 from facechain.node.api.views.revocation_status import reasons_view
 
 from .thumbnails import small_copy
-
-__all__ = ["DROPPED", "Upload", "Verdict", "audit_view", "data_url"]
 
 NEAREST_SHOWN: Final = 3
 

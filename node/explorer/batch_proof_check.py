@@ -25,12 +25,12 @@ from facechain.media.portraits.recipe import names_portraits
 from facechain.media.verdict.record_match import is_file_of
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.handlers.detection import Upload
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.batch_parts import batch_title
 from facechain.node.api.views.revocation_status import reasons_view
 from facechain.node.proofs.revocation_status import RevocationReader
 
-from .audit_result import Upload
 from .revocation_status import current_reasons, is_out_of_date
 
 

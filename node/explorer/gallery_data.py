@@ -29,7 +29,8 @@ from facechain.node.api.views.data_sets import (
 from facechain.node.api.views.image_registrations import stage_summary
 from facechain.node.api.views.revocation_status import reasons_view
 from facechain.node.api.views.statements import stage_view
-from facechain.node.index.catalogue import Catalogue, CatalogueEntry
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.stage_index import CatalogueEntry
 from facechain.node.proofs.related_statements import RelatedStatements
 
 from .image_grid import covers

@@ -17,7 +17,8 @@ from facechain.node.api.handlers.data_set_handlers import search_words
 from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
 from facechain.node.api.views.batch_summary import SummaryReader
 from facechain.node.api.views.data_sets import DataSetQuery
-from facechain.node.index.catalogue import Catalogue, CatalogueEntry
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.stage_index import CatalogueEntry
 from facechain.node.proofs.key_names import names_of
 
 from .cluster_index import ClusterIndex, cluster_column, cluster_index, cluster_tiles

@@ -20,10 +20,10 @@ from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.marks.certificates import name_of
 from facechain.media.verdict.signed_result import FILE_BYTES_MAX, MEANING, InvalidResultError, verify_result
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.handlers.detection import Upload
 from facechain.node.api.views.revocation_status import reasons_view
 from facechain.node.proofs.left_out_images import LeftOut
 
-from .audit_result import Upload
 from .revocation_status import ImageStatuses, current_reasons, is_out_of_date
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)

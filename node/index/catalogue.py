@@ -28,10 +28,8 @@ from .batch_groups import PREFIX_DIGITS_MIN, GroupIndex, id_range
 from .block_index import HasChain, IndexedStatement, IndexIncomplete, place_at
 from .chain_index import ChainReader
 from .search_text import search_form
-from .stage_index import CatalogueEntry, StageIndex, label_of
+from .stage_index import StageIndex, label_of
 from .watermark_index import WatermarkIndex
-
-__all__ = ["Catalogue", "CatalogueEntry", "DataSetEntry", "FoundDataSets", "PublishedPart"]
 
 FILES_SAMPLED: Final = 6
 """Number of a part's files from which its download size is estimated."""

@@ -13,19 +13,6 @@ from typing import Final
 from facechain.node.chain.reorg_watch import ReorgAlarm
 from facechain.node.sync.equivocation import Equivocation
 
-__all__ = [
-    "LISTENERS_MAX",
-    "QUEUED_EVENTS_MAX",
-    "Event",
-    "EventHub",
-    "ReceiptChanged",
-    "ReorgAlarm",
-    "StoreChanged",
-    "Subscription",
-    "TipChanged",
-    "TooManyListeners",
-]
-
 QUEUED_EVENTS_MAX: Final = 256
 """Maximum number of events queued for one subscriber.
 
