@@ -145,7 +145,6 @@ class Node:
         self._witness = witness
         self._trust_lists = load_trust_lists(config.c2pa_trust, config.c2pa_tsa_trust)
         self._keys = keys
-        self._store = store
         self.chain = chain
         self.chain_writer = ChainWriter.open(chain, clock_ms)
         self.peering = NetworkingService(

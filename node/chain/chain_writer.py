@@ -45,12 +45,6 @@ OnChecked = Callable[[Block], None]
 The block's proof of work, signature and body hash have been checked by then.
 """
 
-OnUpdate = Callable[[ChainUpdate, Sequence[Drop]], None]
-"""A callback for a change of the chain's tip, called once the change is on disk and the mempool is updated.
-
-It receives the change, and the statements that the mempool dropped without their being confirmed.
-"""
-
 Refused = tuple[bytes, ConsensusError]
 """Hash of a block and the rule that it broke."""
 

@@ -13,7 +13,7 @@ from facechain.consensus.audit.model_terms import registered_terms
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.verdict.registry_search import Lookup
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
-from facechain.node.api.base.limits import CLAIMS_MAX, PHASH_BITS, PHASH_MATCH_DISTANCE, PHASH_PAIRS_MEASURED
+from facechain.node.api.base.limits import CLAIMS_MAX, PHASH_BITS, PHASH_MATCH_DISTANCE
 from facechain.node.api.handlers.detection import Upload
 from facechain.node.api.views.image_registrations import claim_view, search_perceptual_hash
 from facechain.node.api.views.revocation_status import reasons_view
@@ -45,7 +45,6 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
         "threshold": PHASH_MATCH_DISTANCE,
         "change": "",
         "phash_bits": PHASH_BITS,
-        "pairs_measured": PHASH_PAIRS_MEASURED,
         "upload": upload,
         "verdict": Verdict("unreadable"),
         "judgement": None,

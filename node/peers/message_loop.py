@@ -83,7 +83,6 @@ class MessageLoop:
         """
         self._chain_writer = chain_writer
         self._door = door
-        self._clock_ms = clock_ms
         self._own_key = own_key
         self._recent = RecentStatements()
         self.sync = _synchronizer(chain_writer.chain, self.find_statement)

@@ -8,7 +8,6 @@ from typing import Final
 from facechain.media.pixels.perceptual_hashing import (
     MATCH_DISTANCE,
     MATCH_FALSE_RATE_BOUND,
-    MATCH_PAIRS_MEASURED,
 )
 from facechain.node.settings.config import UPLOADED_IMAGES_MIB
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
@@ -198,7 +197,6 @@ FACES_PER_PAGE: Final = 60
 SEARCH_CHARACTERS_MAX: Final = 200
 
 PHASH_MATCH_DISTANCE: Final = MATCH_DISTANCE
-PHASH_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
 PHASH_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
 """Upper bound, with 95% confidence, on the chance that the perceptual hashes of two different faces match."""
 TABLES_KEPT_BYTES: Final = 48 * 2**20
