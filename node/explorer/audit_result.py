@@ -15,8 +15,9 @@ from facechain.media.verdict.registry_search import Lookup
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.limits import CLAIMS_MAX, PHASH_BITS, PHASH_MATCH_DISTANCE
 from facechain.node.api.handlers.detection import Upload
-from facechain.node.api.views.image_registrations import claim_view, search_perceptual_hash
+from facechain.node.api.views.image_registrations import claim_view, search_perceptual_hashes
 from facechain.node.api.views.revocation_status import reasons_view
+from facechain.node.index.hamming_scan import HashQuery
 
 from .thumbnails import small_copy
 
@@ -69,8 +70,10 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
     if claims:
         is_by_pixels = upload.pixel_hash is not None and claims[0]["pixel_hash"] == upload.pixel_hash.hex()
         return view | {"matched": "pixels" if is_by_pixels else "file", "claims": claims}
-    nearest = search_perceptual_hash(snapshot, upload.phash, max_distance=PHASH_BITS, limit=NEAREST_SHOWN)[0]
-    return view | {"nearest": [{"distance": bits, "claim": claim_view(snapshot, at)} for bits, at in nearest]}
+    wanted = [HashQuery(phash=upload.phash, max_distance=PHASH_BITS)]
+    matches, _, _ = search_perceptual_hashes(snapshot, wanted, limit=NEAREST_SHOWN)
+    nearest = [{"distance": near.distance, "claim": claim_view(snapshot, near.place)} for near in matches]
+    return view | {"nearest": nearest}
 
 
 def _claims(snapshot: ChainSnapshot, judgement: Judgement) -> list[dict[str, Any]]:

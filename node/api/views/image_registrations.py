@@ -292,16 +292,3 @@ def search_perceptual_hashes(
     hashes searched, and True. The True is the API's field `complete`, which says that no hash was skipped.
     """
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
-
-
-def search_perceptual_hash(
-    snapshot: ChainSnapshot, phash: bytes, *, max_distance: int, limit: int
-) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
-    """Find up to `limit` registered images within `max_distance` differing bits of the perceptual hash `phash`.
-
-    The result is (matches, number of registered hashes searched, True). Each match is (differing bits,
-    position on the chain). The True says that no hash was skipped.
-    """
-    wanted = (HashQuery(phash=phash, max_distance=max_distance),)
-    nearest, scanned, complete = search_perceptual_hashes(snapshot, wanted, limit=limit)
-    return [(near.distance, near.place) for near in nearest], scanned, complete
