@@ -19,6 +19,7 @@ from facechain.media.pixels.pixel_hashing import (
 )
 from facechain.media.pixels.png_encoding import encode_as_registered, encode_png
 from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.base.sized_cache import SizedCache
 from facechain.node.image_store.due.regenerated_portraits import Portrait, RegeneratedPortraits
 
 from .server_config_and_context import ApiContext
@@ -52,8 +53,7 @@ class FaceFiles:
     def __init__(self, regenerate: Regenerate) -> None:
         """`regenerate` is the explorer's, so that all visitors share one limit."""
         self._regenerate = regenerate
-        self._kept: dict[_Key, FaceFile] = {}
-        self.kept_bytes = 0
+        self._kept = SizedCache[_Key, FaceFile](KEPT_BYTES)
         self._waiting = 0
         self._making = asyncio.Lock()
         self._thread = ThreadPoolExecutor(1, "faces")
@@ -69,15 +69,11 @@ class FaceFiles:
             ApiProblem: 503 `busy`, if too many requests are waiting.
         """
         key = (record, options, is_portrait)
-        if (made := self._kept.pop(key, None)) is not None:
-            self._kept[key] = made
+        if (made := self._kept.get(key)) is not None:
             return made
         made = await self._make(context, record, options, is_portrait=is_portrait)
-        if made is not None and len(made.data) <= FILE_BYTES_KEPT and key not in self._kept:
-            self._kept[key] = made
-            self.kept_bytes += len(made.data) + _ENTRY_BYTES
-            while self.kept_bytes > KEPT_BYTES:
-                self._drop(next(iter(self._kept)))
+        if made is not None and len(made.data) <= FILE_BYTES_KEPT:
+            self._kept.put(key, made, len(made.data) + _ENTRY_BYTES)
         return made
 
     async def _make(
@@ -116,14 +112,10 @@ class FaceFiles:
             return None
         return await self._regenerate(portraits, portrait)
 
-    def _drop(self, key: _Key) -> None:
-        self.kept_bytes -= len(self._kept.pop(key).data) + _ENTRY_BYTES
-
     def forget(self, digests: Collection[bytes]) -> None:
         """Remove everything that was made of these erased files from the cache."""
         erased = set(digests)
-        for key in [key for key in self._kept if key[0].file_hash in erased]:
-            self._drop(key)
+        self._kept.remove([key for key in self._kept.cached_keys() if key[0].file_hash in erased])
 
     def close(self) -> None:
         """Stop the thread, cancelling queued work."""

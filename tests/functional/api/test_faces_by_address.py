@@ -359,10 +359,10 @@ async def test_cache_is_bounded_and_forgets_erased_files(objects, monkeypatch):
     async with serve(objects=objects, images=folders) as served:
         assert await chosen(served, await mine(served, *picture_batch(PICTURES))) == expected()
         files = served.server._runner.app[FACES].files
-        assert 0 < files.kept_bytes <= 4_000
+        assert 0 < files._kept._used_bytes <= 4_000
         for forget in folders.on_erased:
             await asyncio.to_thread(forget, [picture.file_hash for picture in PICTURES])
-        assert files.kept_bytes == 0
+        assert files._kept._used_bytes == 0
 
 
 async def test_portrait_without_a_file_is_regenerated_within_the_limits_of_the_explorer(
