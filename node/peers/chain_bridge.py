@@ -209,10 +209,6 @@ class ChainBridge:
         if taken:
             self.on_admitted()
 
-    async def submit_block(self, block: Block) -> ChainUpdate:
-        """Connect and announce a block that this node mined; see `submit_blocks`."""
-        return await self.submit_blocks([block])
-
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
         """Connect and announce consecutive blocks that this node mined.
 

@@ -155,10 +155,6 @@ class MessageLoop:
             tasks.create_task(self.work.run(), name="peer hub")
             tasks.create_task(self.images.run(), name="images")
 
-    async def submit_block(self, block: Block) -> ChainUpdate:
-        """Add a block that this node mined to the chain, and announce it to peers."""
-        return await self.work.submit_block(block)
-
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
         """Add consecutive blocks that this node mined to the chain, and announce them to peers."""
         return await self.work.submit_blocks(blocks)

@@ -113,7 +113,7 @@ async def test_statements_of_peers_count_and_their_senders_stay(tmp_path: Path, 
         await offer(peer, one)
         await node.until(lambda: len(node.node.pool) == 1)
         if late:
-            await node.node.hub.submit_block(twins(builder, [one])[0])
+            await node.node.hub.submit_blocks([twins(builder, [one])[0]])
             assert not len(node.node.pool)
         await offer(peer, two)
         await node.until(lambda: node.node.equivocations.counts.statements == 1)

@@ -104,7 +104,7 @@ async def test_block_relay_connection_carries_only_blocks(tmp_path: Path, genesi
         assert there.blocks_only
         assert here.blocks_only
         await first.node.submit([sealed])
-        await first.node.hub.submit_block(builder.mine([waiting]))
+        await first.node.hub.submit_blocks([builder.mine([waiting])])
         await second.until(lambda: second.height == 1)
         assert len(first.node.pool) == 1
         assert not len(second.node.pool)
@@ -116,7 +116,7 @@ async def test_block_relay_connection_carries_only_blocks(tmp_path: Path, genesi
         ]
         assert (await asyncio.to_thread(kinds_shown, second)) == ["block-relay"]
         await second.node.submit([sealed])
-        await second.node.hub.submit_block(builder.mine([sealed]))
+        await second.node.hub.submit_blocks([builder.mine([sealed])])
         await first.until(lambda: first.height == 2)
 
 

@@ -67,7 +67,7 @@ async def test_an_announcement_lists_the_statements_on_request_if_they_fit(loop,
     monkeypatch.setattr(synchronizer, "MAX_BODY_LEAVES", 2)
     await loop.receive(SendAnnouncements(high_bandwidth=True))
     block = builder.mine(notes(builder, count))
-    await loop.submit_block(block)
+    await loop.submit_blocks([block])
     assert sent(loop.actions, AnnounceBlock) == [
         (1, announcement(block, leaves=count <= 2)),
         (2, announcement(block, leaves=False)),
@@ -122,7 +122,7 @@ async def test_a_statement_that_one_peer_lacks_is_requested_from_the_other(loop)
 
 async def test_the_statements_of_an_abandoned_block_are_announced_again(loop, builder):
     (statement,) = notes(builder, 1)
-    await loop.submit_block(builder.mine([statement]))
+    await loop.submit_blocks([builder.mine([statement])])
     await loop.submit_blocks(builder.mine_many(2, parent=builder.genesis_block))
     assert sent(loop.actions, Inventory) == [(peer, Inventory(leaves=(statement.leaf,))) for peer in (1, 2)]
 
@@ -146,7 +146,7 @@ async def test_a_new_tip_moves_the_download_on(builder, monkeypatch):
     async with LoneNode(builder.genesis) as node:
         loop = UnpluggedLoop(node)
         await loop.receive(headers_of([first, second]))
-        await loop.submit_block(first)
+        await loop.submit_blocks([first])
         assert [request.block_hash for _, request in sent(loop.actions, GetBody)] == [second.hash]
 
 

@@ -159,7 +159,7 @@ async def test_headers_are_served_and_many_are_read_in_a_thread(loop, monkeypatc
 
 async def test_a_peer_that_leaves_while_headers_are_read_gets_none(loop, monkeypatch):
     monkeypatch.setattr(message_dispatch, "HEADERS_READ_ON_LOOP", 0)
-    await loop.submit_block(BLOCKS[0])
+    await loop.submit_blocks([BLOCKS[0]])
     note_threads(monkeypatch, loop.node.chain, "sealed_headers", meanwhile=lambda: loop.disconnect(1))
     assert await loop.receive(GetHeaders(locator=(BUILDER.genesis_block.hash,), stop_hash=bytes(32))) == []
 

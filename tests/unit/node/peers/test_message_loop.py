@@ -247,7 +247,7 @@ async def test_many_headers_are_read_for_a_peer_off_the_loop(
 ) -> None:
     blocks = [builder.mine() for _ in range(3)]
     for block in blocks:
-        await node.node.hub.submit_block(block)
+        await node.node.hub.submit_blocks([block])
     read, threads = node.node.chain.sealed_headers, list[int]()
 
     def noted(nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
