@@ -102,7 +102,6 @@ class Synchronizer:
         self.up_to_date_at: float | None = None
         """When this node last had peers and no `missing_block`. None if it has not yet."""
         self.served = ServedBodies(lambda block_hash: chain.block(block_hash))  # noqa: PLW0108 - bind late
-        self._assemblies, self._asked = self._bodies.assemblies, self._bodies.asked
         self._news = StatusThrottle(chain.tree.tip.hash, limits.status_seconds)
 
     # Connections.

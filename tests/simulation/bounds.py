@@ -47,8 +47,8 @@ def bounds(node: SimNode) -> Sequence[tuple[str, int, int]]:
         ("blocks known of a peer", max((len(item.known) for item in peers), default=0), SYNC_LIMITS.announce_known),
         ("bodies a peer owes", max((len(item.in_flight) for item in peers), default=0), window + SYNC_LIMITS.assemblies),
         ("bodies a peer lacks", max((len(item.lacks) for item in peers), default=0), len(tree.nodes)),
-        ("bodies asked for", len(sync._asked), links * window + SYNC_LIMITS.assemblies),
-        ("bodies put together", len(sync._assemblies), links * window + SYNC_LIMITS.assemblies),
+        ("bodies asked for", len(sync._bodies.asked), links * window + SYNC_LIMITS.assemblies),
+        ("bodies put together", len(sync._bodies.assemblies), links * window + SYNC_LIMITS.assemblies),
         ("leaves known of a peer", max((len(item.known) for item in others), default=0), RELAY_LIMITS.known_per_peer),
         ("offers of a peer", max((len(item.offers) for item in others), default=0), _offers_max()),
         ("announcements to a peer", max((len(item.announce) for item in others), default=0), _announce_max(node)),
@@ -102,6 +102,6 @@ def check_bounds(node: SimNode) -> None:
     for what, held, limit in bounds(node):
         if held > limit:
             raise Violation(f"{node.name}: expected at most {limit} {what}, got {held}")
-    strangers = {peer for peer in node.sync._asked.values() if peer not in node.links}
+    strangers = {peer for peer in node.sync._bodies.asked.values() if peer not in node.links}
     if strangers or any(peer not in node.links for peer in node.relay._asked.values()):
         raise Violation(f"{node.name} waits for answers of peers that are gone")

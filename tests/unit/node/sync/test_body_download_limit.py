@@ -44,10 +44,12 @@ def held(node: SimulatedNode) -> tuple[int, int]:
     """Return the bytes of bodies that are, or will be, held while they are put together, and how many are asked for."""
     sync = node.sync
     total = sum(
-        max(expected_bytes(item), item.received_bytes) if block_hash in sync._asked else item.received_bytes
-        for block_hash, item in sync._assemblies.items()
+        max(expected_bytes(item), item.received_bytes)
+        if block_hash in sync._bodies.asked
+        else item.received_bytes
+        for block_hash, item in sync._bodies.assemblies.items()
     )
-    return total, len(sync._asked)
+    return total, len(sync._bodies.asked)
 
 
 @pytest.mark.slow
@@ -72,13 +74,13 @@ def test_many_peers_are_asked_for_no_more_than_there_is_room_for(
         # An answer that says how large its body is counts from then on: at most one for each that was asked for.
         assert asked <= LIMIT // CHUNK
         assert total <= LIMIT + (LIMIT // CHUNK) * size
-        assert sum(item.received_bytes for item in late.sync._assemblies.values()) <= LIMIT + size
+        assert sum(item.received_bytes for item in late.sync._bodies.assemblies.values()) <= LIMIT + size
     assert late.tip == blocks[-1].hash
     assert most > 2, "several peers are asked at a time all the same"
     assert not any(node.punished or node.dropped for node in net.nodes)
     net.run()
-    assert not late.sync._assemblies
-    assert not late.sync._asked
+    assert not late.sync._bodies.assemblies
+    assert not late.sync._bodies.asked
 
 
 @pytest.mark.usefixtures("small_chunks")

@@ -277,11 +277,11 @@ def test_announced_bodies_that_nobody_finishes_are_bounded_and_forgotten(builder
     ]
     for block in siblings:
         sync.on_announce_block(1, announce(block), now=0.0, now_ms=NOW_MS)
-    assert len(sync._assemblies) <= 3
+    assert len(sync._bodies.assemblies) <= 3
     sync.on_disconnected(1, 1.0)
     sync.on_tick(2.0)
-    assert not sync._assemblies
-    assert not sync._asked
+    assert not sync._bodies.assemblies
+    assert not sync._bodies.asked
 
 
 def test_no_more_is_asked_for_while_many_bytes_wait_to_be_connected(builder: ChainBuilder) -> None:

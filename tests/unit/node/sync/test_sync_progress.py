@@ -93,7 +93,7 @@ def test_a_longer_chain_that_nobody_delivers_steps_back_behind_one_that_comes(bu
         start=0,
         statements=tuple(item.encode() for item in honest[0].body.statements),
     )
-    asked = sync._asked.get(honest[0].hash)
+    asked = sync._bodies.asked.get(honest[0].hash)
     assert asked == 2
     sync.on_body_chunk(2, chunk, 6.0)
     assert sync.behind().height == 8

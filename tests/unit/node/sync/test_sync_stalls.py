@@ -243,7 +243,7 @@ def test_bodies_that_a_peer_lacks_do_not_pile_up(builder: ChainBuilder) -> None:
         _, request = download.owed.pop()
         reply = wire.NotFound(missing=wire.Missing.BODY, hashes=(request.block_hash,))
         download.take(sync.on_not_found(1, reply, 0.0))
-        assert len(sync._assemblies) <= 3
+        assert len(sync._bodies.assemblies) <= 3
     sync.on_connected(2, 0.0)
     download.take(take_headers(sync, 2, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS))
     while download.answer(2):
@@ -256,7 +256,7 @@ def test_surplus_downloads_of_lost_peers_are_dropped_emptiest_first(builder: Cha
     download = Download(builder, blocks, SyncLimits(assemblies=1, in_flight_per_peer=1), peers=4)
     download.answer(4, count=1)
     download.take([DropPeer(peer, "stalled", "") for peer in (4, 3, 2)])
-    assert set(download.sync._assemblies) == {blocks[0].hash, blocks[3].hash}
+    assert set(download.sync._bodies.assemblies) == {blocks[0].hash, blocks[3].hash}
     while download.answer(1):
         pass
     assert download.chain.tree.tip.hash == blocks[-1].hash
