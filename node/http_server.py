@@ -236,14 +236,14 @@ class ApiServer:
         if config.objects is None:
             return None
         hidden = WithheldFiles(self._node.chain) if folders is None else folders.hidden
-        objects = ImageFileStore.open(
+        objects = ImageFileStore(
             config.objects,
             quota_bytes=config.object_quota_bytes,
             fetched=None if folders is None else folders.fetched,
             hidden=hidden,
             files=None if folders is None else folders.uploaded,
             max_file_bytes=config.object_bytes_max,
-        )
+        ).open()
         objects.portraits = RegeneratedPortraits(self._node.chain, reader.batches, hidden)
         if folders is not None:
             folders.on_erased.append(objects.portraits.forget)

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from facechain.consensus.base.display import size_text
 from facechain.consensus.base.hashing import sha256
@@ -125,29 +125,11 @@ class ImageFileStore:
         counter has changed since.
         """
 
-    @classmethod
-    def open(
-        cls,
-        root: Path,
-        *,
-        quota_bytes: int = OBJECT_QUOTA_BYTES,
-        fetched: FetchedImages | None = None,
-        hidden: HiddenImages | None = None,
-        files: UploadedFiles | None = None,
-        max_file_bytes: int = OBJECT_BYTES_MAX,
-    ) -> ImageFileStore:
-        """Create the image folder if necessary, and find out how many images it has."""
-        folder = cls(
-            root,
-            quota_bytes=quota_bytes,
-            fetched=fetched,
-            hidden=hidden,
-            files=files,
-            max_file_bytes=max_file_bytes,
-        )
-        folder.files.open()
-        folder._warn()
-        return folder
+    def open(self) -> Self:
+        """Create the image folder if necessary, find out how many images it has, and return this store."""
+        self.files.open()
+        self._warn()
+        return self
 
     @property
     def size_bytes(self) -> int:

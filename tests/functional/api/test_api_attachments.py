@@ -153,7 +153,7 @@ def test_failed_sync_discards_the_unsynced_images_too(tmp_path, monkeypatch):
     def fail(_paths):
         raise OSError("the disk failed")
 
-    store = ImageFileStore.open(tmp_path)
+    store = ImageFileStore(tmp_path).open()
     store.files.write(PICTURES[0].file_hash, PICTURES[0].data)
     monkeypatch.setattr("facechain.node.image_store.storage.attached_files.sync_files", fail)
     with pytest.raises(OSError, match="the disk failed"):
@@ -200,6 +200,6 @@ async def test_only_an_uploaded_attachment_is_reported_as_lost(tmp_path):
 
 
 def test_file_beyond_the_quota_is_refused_at_its_first_piece(tmp_path):
-    store = ImageFileStore.open(tmp_path, quota_bytes=PIECE_BYTES)
+    store = ImageFileStore(tmp_path, quota_bytes=PIECE_BYTES).open()
     with pytest.raises(ApiProblem, match="no space"):
         store.keep_piece(bytes(32), RecordedFile.of(LARGE), 0, LARGE[:100])

@@ -130,7 +130,7 @@ def test_the_operator_is_warned_before_the_quota_is_full(start, tmp_path, capsys
 
 
 def test_uploads_leave_disk_space_for_the_chain(tmp_path, monkeypatch):
-    folder, picture = image_file_storage.ImageFileStore.open(tmp_path), make_picture(1)
+    folder, picture = image_file_storage.ImageFileStore(tmp_path).open(), make_picture(1)
     nearly_full = shutil.disk_usage(tmp_path)._replace(free=OBJECT_FREE_DISK_BYTES + len(picture.data) - 1)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: nearly_full)
     with pytest.raises(ApiProblem, match=r"object-folder.*free disk space"):

@@ -189,7 +189,7 @@ def test_submit_and_resume_fail_until_the_files_get_through(image_node, capsys, 
 
 def test_pieces_count_against_the_quota_and_go_with_their_image(tmp_path):
     (data,) = contents(noise(1, 32))
-    file, store = RecordedFile.of(data), ImageFileStore.open(tmp_path / "objects", quota_bytes=len(data))
+    file, store = RecordedFile.of(data), ImageFileStore(tmp_path / "objects", quota_bytes=len(data)).open()
     assert (store.put_piece(file, 0, data[:100]), store.space().used_bytes) == (100, 100)
     with pytest.raises(ApiProblem, match="offset 200"):
         store.put_piece(file, 200, data[200:])
@@ -214,7 +214,7 @@ async def test_node_takes_no_piece_of_an_image_that_is_not_published(image_node,
 def stored():
     """A file of 270 kB in the folder `objects`."""
     (data,) = contents(noise(1, 300))
-    ImageFileStore.open(Path("objects")).put(sha256(data), data)
+    ImageFileStore(Path("objects")).open().put(sha256(data), data)
     return data
 
 
@@ -244,7 +244,7 @@ async def test_download_below_the_lowest_rate_names_the_line(stored, monkeypatch
 async def test_node_drops_a_reader_below_the_lowest_rate(monkeypatch):
     monkeypatch.setattr(stall_limit, "LOWEST_BYTES_PER_SECOND", 10**9)
     (data,) = contents(noise(1, 1_500))
-    ImageFileStore.open(Path("objects")).put(sha256(data), data)
+    ImageFileStore(Path("objects")).open().put(sha256(data), data)
     async with serve(objects=Path("objects"), read_body_seconds=0.1) as served:
         with SlowLine(served.server.port, bytes_per_second=10**6) as line, pytest.raises(aiohttp.ClientError):
             await (await served.session.get(f"{line.url}/v1/objects/{sha256(data).hex()}")).read()

@@ -88,7 +88,7 @@ async def test_a_node_sweeps_by_itself(tmp_path, monkeypatch):
 )
 def test_an_image_stays_that_is_offered_again_during_a_sweep(offer, tmp_path):
     write_objects(tmp_path, (STRAY,))
-    folder = ImageFileStore.open(tmp_path)
+    folder = ImageFileStore(tmp_path).open()
     before = folder.promises
     offer(folder)
     assert folder.remove([STRAY.file_hash], promises=before) == 0

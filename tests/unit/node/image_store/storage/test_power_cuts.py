@@ -45,7 +45,7 @@ def log(tmp_path, monkeypatch):
 
 @pytest.fixture
 def store(log, folders):
-    return ImageFileStore.open(folders.uploaded.root, files=folders.uploaded, fetched=folders.fetched)
+    return ImageFileStore(folders.uploaded.root, files=folders.uploaded, fetched=folders.fetched).open()
 
 
 def test_uploads_and_labels_are_on_disk_when_they_are_acknowledged(store, log):
@@ -67,7 +67,7 @@ def test_file_of_an_unfinished_request_is_synced_before_it_counts(store, log, st
     elif step == "send":
         assert store.keep_all(FILES[:1]) == 0
     else:
-        ImageFileStore.open(store.files.root)
+        ImageFileStore(store.files.root).open()
     assert log.at_risk(store.files.root) == []
 
 
