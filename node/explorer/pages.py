@@ -54,7 +54,6 @@ from .thumbnails import add_thumbnails
 DATA_SETS_AT_HOME: Final = 6
 BATCHES_OF_A_KEY: Final = 3
 """Number of recent batches shown on a key's account page."""
-STATIC_CACHE: Final = IMMUTABLE
 
 
 @dataclass(slots=True)
@@ -324,7 +323,7 @@ async def static(request: web.Request) -> web.Response:
         raise not_found("no-such-path", f"the explorer has no file at {request.path}", got=request.path)
     media_type, data = file
     return web.Response(
-        body=data, content_type=media_type, charset="utf-8", headers={"Cache-Control": STATIC_CACHE}
+        body=data, content_type=media_type, charset="utf-8", headers={"Cache-Control": IMMUTABLE}
     )
 
 

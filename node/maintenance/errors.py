@@ -13,15 +13,13 @@ from facechain.node.store.errors import INTACT, NOTHING, describe_damage
 VALUE_HEX_MAX = 80
 """Maximum number of hex digits of a value that an error message shows."""
 
-ADVICE = DAMAGED_STORE
-
 
 class StoreDamage(CodedError):
     """The store contains data that contradicts its own headers, bodies or signatures."""
 
     code = "store-damage"
     exit_code = ExitCode.FAILED
-    advice: str = ADVICE
+    advice: str = DAMAGED_STORE
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
         super().__init__(describe_damage(place, expected, got))

@@ -15,6 +15,7 @@ from facechain.consensus.reinstatement import split_targets
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.node.base.bounded_dict import put_bounded
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.image_store.storage.combined_store import ImageFolders
 from facechain.node.index.chain_index import ChainReader, Place
@@ -56,9 +57,7 @@ class MissingImages:
 
     def refuse(self, digest: bytes) -> None:
         """Remember not to fetch this file again, because it is not an acceptable image."""
-        self._refused[digest] = None
-        while len(self._refused) > REFUSED_MAX:
-            del self._refused[next(iter(self._refused))]
+        put_bounded(self._refused, digest, None, REFUSED_MAX)
 
     def at(self, height: int) -> tuple[WantedFiles, ...]:
         """Return download requests for the image files that this node lacks from its chain's block at `height`."""
