@@ -15,7 +15,7 @@ from facechain.consensus.payloads import Stage
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.portraits.options import PortraitOptions
 from facechain.media.portraits.recipe import PORTRAITS_SHA256
-from facechain.node.image_store.due import portrait_searches
+from facechain.node.image_store.due import find_missing_images
 from facechain.node.image_store.exchange import on_demand, upkeep
 from facechain.node.image_store.storage.fetched_cache import FetchedImages
 from facechain.node.maintenance.doctor_status_checks import examine_status
@@ -241,7 +241,7 @@ async def test_portraits_are_missed_only_where_they_were_uploaded(tmp_path, buil
         assert (await ask(node, route(FIRST), "PUT", FIRST.data))[0] == 201
         await peer.until(lambda: peer.node.peering.images.fetched.count)
         assert [(await count(each)).count for each in (node, peer)] == [0, 0]
-        monkeypatch.setattr(portrait_searches, "PATIENCE_SECONDS", 0)
+        monkeypatch.setattr(find_missing_images, "PATIENCE_SECONDS", 0)
         for each in (node, peer):
             await each.until(lambda each=each: not each.node.hub.images.fetcher._missing.at(each.height))
         for path in copies(tmp_path, FIRST):

@@ -1,4 +1,4 @@
-from facechain.node.image_store.due.portrait_searches import (
+from facechain.node.image_store.due.find_missing_images import (
     BLOCKS_IN_VAIN_MAX,
     PATIENCE_SECONDS,
     PortraitSearches,
