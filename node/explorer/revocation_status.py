@@ -1,6 +1,6 @@
 """Works out whether and when the images and statements on an explorer page have been withdrawn or disputed.
 
-A page can have many images. Most images were registered only once, and no other statement refers to them
+A page can show many images. Most of them were registered only once, and no other statement refers to them
 individually. Such an image has the same status as its batch, so the batch is checked only once.
 """
 

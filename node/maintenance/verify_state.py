@@ -53,9 +53,7 @@ _HISTORY_SIZE = b"size"
 class ScratchState:
     """A temporary ledger state on which `db verify` applies and undoes blocks without changing the store.
 
-    Create it with :func:`scratch_state`.
-
-    It is kept in an LMDB file, so that its size is not limited by memory.
+    It is kept in an LMDB file, so that its size is not limited by memory. Create it with :func:`scratch_state`.
     """
 
     def __init__(self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database]) -> None:
@@ -127,7 +125,7 @@ class ReplayedRuns:
 
     It implements `consensus.pixel_hash_index.RunSource`.
 
-    The replay needs it because blocks commit to its Merkle roots. The index consists of *runs*, sorted lists that
+    The replay needs the index because blocks commit to its Merkle roots. It consists of *runs*, sorted lists that
     each cover a range of blocks. To limit memory, large runs are dropped, and are read from the store being checked
     if they are needed again.
     """

@@ -101,8 +101,8 @@ def token_required(code: str, what: str, given: str) -> ApiProblem:
 def is_proxied(request: web.Request, public_url: str | None) -> bool:
     """Return whether a request has a forwarding header, or is addressed to the host of `public_url`.
 
-    A proxy that adds no header and rewrites the host cannot be recognised, so proxies must still block
-    `OPERATOR_ROUTES`.
+    A proxy that adds no header and rewrites the host cannot be recognised, so proxies must still block the
+    operator's routes.
     """
     if any(name.lower().startswith(_FORWARDING_HEADERS) for name in request.headers):
         return True

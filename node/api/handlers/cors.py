@@ -1,4 +1,4 @@
-"""Decides what other origins and proxies may do: which responses they may use, and that no other website can write."""
+"""Decides whether other origins and proxies may use a response, and stops other websites from writing."""
 
 from typing import TYPE_CHECKING, Final
 
