@@ -12,7 +12,7 @@ from facechain.cli.operate.doctor import _examine_running_node
 from facechain.client.submitting import finality
 from facechain.client.witnessing.vote_file import Vote, VoteFile
 from facechain.node.api.base.limits import REGISTRATION_BLOCKS_MAX
-from facechain.node.api.views import overdue
+from facechain.node.api.views import checkpoints
 from facechain.node.api.views.checkpoints import OVERDUE_BLOCKS
 from facechain.node.settings.config import load_config
 from support.governance import ALICE, BOB, CAROL, LAB, governance
@@ -75,9 +75,9 @@ def test_a_registration_stays_overdue_below_the_recent_blocks(net):
 
 
 def test_a_burst_is_not_overdue(net, monkeypatch):
-    monkeypatch.setattr(overdue, "OVERDUE_INTERVALS", 1_000)
+    monkeypatch.setattr(checkpoints, "OVERDUE_INTERVALS", 1_000)
     net.register(LAB, 1)
-    net.node.seal(overdue.BURST_BLOCKS_MAX)
+    net.node.seal(checkpoints.BURST_BLOCKS_MAX)
     assert complaint(net) is None
     net.node.seal()
     assert complaint(net)
