@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from facechain.gan.base.errors import ConfigError, check_range
 from facechain.gan.real_faces.identities import PeopleRule
+from facechain.media.portraits.codes import DIMENSION
 
 from .json_fields import assign_field, flat_fields, parse_fields
-from .portrait_code import DIMENSION, SIDE
+from .portrait_code import SIDE
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance

@@ -6,25 +6,11 @@ The input is one row of `DIMENSION` numbers, called a code. It has three parts:
 - The *scene* decides light, background and framing. It is drawn in the same way, again for each image.
 - The *attributes* are requested by name, such as the age group. `ATTRIBUTES` lists their values.
 
-Training and generating share these definitions, so a change here needs a newly trained model.
+Training and generating share these definitions, so a change here needs a newly trained model. The columns
+and the attributes are in `media.portraits`, because auditors need them too.
 """
 
 from typing import Final
-
-from facechain.media.portraits.codes import COLUMNS, DIMENSION, PERSON, REQUESTED, SCENE
-from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
-
-__all__ = [
-    "ATTRIBUTES",
-    "COLUMNS",
-    "DIMENSION",
-    "FORMAT",
-    "PERSON",
-    "PERSON_ATTRIBUTES",
-    "REQUESTED",
-    "SCENE",
-    "SIDE",
-]
 
 FORMAT: Final = "facechain-portraits-1"
 """The `format` in the metadata of an ONNX file that takes such codes."""

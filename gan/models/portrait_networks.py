@@ -14,10 +14,12 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from facechain.media.portraits.codes import COLUMNS, DIMENSION, REQUESTED
+from facechain.media.portraits.options import ATTRIBUTES
+
 from .config import BASE_RESOLUTION, DiscriminatorConfig, GeneratorConfig
 from .layers import RGB, SelfAttention, halvings, zeroed
 from .perceptual_discriminator import FeatureCritic
-from .portrait_code import ATTRIBUTES, COLUMNS, DIMENSION, REQUESTED
 from .vision_transformer import INPUT_SIDE, TokenCritic
 
 LEAK: Final = 0.25

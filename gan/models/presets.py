@@ -7,6 +7,7 @@ that preset has to deviate from the paper.
 from dataclasses import replace
 
 from facechain.gan.base.errors import ConfigError
+from facechain.media.portraits.codes import DIMENSION
 
 from .config import (
     DiscriminatorConfig,
@@ -19,7 +20,7 @@ from .config import (
     OptimizerConfig,
     TrainingConfig,
 )
-from .portrait_code import DIMENSION, SIDE
+from .portrait_code import SIDE
 
 CELEBA_IMAGES = 202_599
 PAPER_EPOCHS = 30

@@ -66,7 +66,7 @@ class PortraitLabels:
     framing: NDArray[np.complex128]
     """Origin and step of a portrait's pixels within the data set's images, in shares of their side."""
     attributes: Floats
-    """The columns of `portrait_code.ATTRIBUTES` (N, 6). Values lie between those that can be requested, too."""
+    """The columns of `ATTRIBUTES` (N, 6). Values lie between those that can be requested, too."""
     geometry: Floats
     """Six numbers (N, 6): the side of the light, the face's offset to the right and its roll, which change their
     sign in a mirror, and then its pitch, its offset downwards and its size."""
@@ -158,7 +158,7 @@ def label_portraits(
 
 
 def attributes_of(measured: Measurements, published: Sequence[LabelledImage] | None) -> Floats:
-    """Return the attributes (N, 6) of measured faces, in the columns and units of `portrait_code.ATTRIBUTES`."""
+    """Return the attributes (N, 6) of measured faces, in the columns and units of `ATTRIBUTES`."""
     values = measured.values
     age_and_sex = values[:, [AGE, MALE]]
     if published is not None:

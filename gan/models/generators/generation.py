@@ -16,12 +16,13 @@ from facechain.consensus.latent_vectors import MAX_INDEX
 from facechain.gan.base.errors import ConfigError, check_range
 from facechain.gan.models.latents import latent_batch
 from facechain.gan.real_faces.datasets import Pixels
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.options import PortraitOptions
 from facechain.system.resources import spare_memory_bytes, usable_cores
 from facechain.system.workers.worker_calls import map_in_threads
 
 from .call_memory import calls_that_fit, measure_call
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer, open_onnx_renderer
-from .portrait_options import PortraitOptions, portrait_codes
 
 if TYPE_CHECKING:
     import torch

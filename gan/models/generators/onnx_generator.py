@@ -35,12 +35,13 @@ from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 from facechain.gan.real_faces.identities import PeopleRule
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
 from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_has_cuda, runtime_version
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.options import PortraitOptions
 from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
 from facechain.system.install_advice import install_advice
 from facechain.system.resources import resident_bytes
 
-from .portrait_options import PortraitOptions, portrait_codes
 from .value_range import check_value_range
 
 if TYPE_CHECKING:

@@ -20,6 +20,7 @@ from facechain.media.built_in_generators import (
 from facechain.media.errors import MarkError
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
 from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.portraits.options import PortraitOptions
 from facechain.media.watermark.embedding import check_size
 from facechain.media.watermark.embedding_v1 import embed_v1
 from facechain.media.watermark.interface import BuiltInWatermarks, embed_in
@@ -31,7 +32,6 @@ from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from .generation import Renderer, portrait_options_for
 from .load_generator import BUILT_IN, file_digest, find_built_in, find_generator, open_any_generator
 from .onnx_generator import OnnxGenerator
-from .portrait_options import PortraitOptions
 
 MICRO_BATCHES_KEPT: Final = 4
 """Enough for two ways of computing, while threads are on both sides of a micro-batch's end."""

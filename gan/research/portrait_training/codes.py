@@ -18,9 +18,10 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from facechain.gan.models.portrait_code import ATTRIBUTES, PERSON, REQUESTED, SCENE
 from facechain.gan.real_faces.datasets import Pixels
 from facechain.media.faces.crop_geometry_and_attributes import Floats
+from facechain.media.portraits.codes import PERSON, REQUESTED, SCENE
+from facechain.media.portraits.options import ATTRIBUTES
 
 Matrix = NDArray[np.float64]
 

@@ -19,10 +19,11 @@ from facechain.gan.models.checkpoints import METADATA_KEY
 from facechain.gan.models.config import BASE_RESOLUTION, TrainingConfig, to_json
 from facechain.gan.models.generators.training_framing import CROP_KEY
 from facechain.gan.models.layers import RGB, SelfAttention
-from facechain.gan.models.portrait_code import DIMENSION, FORMAT, PERSON, REQUESTED, SCENE, SIDE
+from facechain.gan.models.portrait_code import FORMAT, SIDE
 from facechain.gan.models.portrait_file import UNITS_KEY
 from facechain.gan.models.portrait_networks import LEAK, PortraitGenerator, PortraitLevel, input_matrix
 from facechain.gan.real_faces.face_framing import SquareCrop
+from facechain.media.portraits.codes import DIMENSION, PERSON, REQUESTED, SCENE
 
 from .codes import random_codes
 from .exact_graph import EXACT_MAX, FACTOR_MAX, ExactGraph, Value, unit_for

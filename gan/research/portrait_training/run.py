@@ -21,13 +21,14 @@ from facechain.gan.models.checkpoints import GENERATOR_FILE, load_generator
 from facechain.gan.models.config import TrainingConfig
 from facechain.gan.models.face_embedding import FaceEmbedding
 from facechain.gan.models.generators.onnx_generator import ONNX_FILE
-from facechain.gan.models.portrait_code import COLUMNS, PERSON, PERSON_ATTRIBUTES
 from facechain.gan.models.portrait_file import require_onnx
 from facechain.gan.models.portrait_networks import PortraitGenerator
 from facechain.gan.real_faces.datasets import FaceSet
 from facechain.gan.real_faces.fairface import Network, label_files
 from facechain.gan.training.step import Trainer
 from facechain.gan.training.train_generator import SAMPLE_COLUMNS, TrainingRun
+from facechain.media.portraits.codes import COLUMNS, PERSON
+from facechain.media.portraits.options import PERSON_ATTRIBUTES
 from facechain.system.files.atomic_write import write_file
 
 from .codes import derive_codes, random_codes

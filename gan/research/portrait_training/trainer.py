@@ -31,7 +31,6 @@ from facechain.gan.models.losses import (
     grid_pattern,
     weighted_sum,
 )
-from facechain.gan.models.portrait_code import COLUMNS, REQUESTED
 from facechain.gan.models.portrait_networks import PortraitDiscriminator
 from facechain.gan.models.schedule import settings_at
 from facechain.gan.models.vision_transformer import INPUT_SIDE
@@ -42,6 +41,7 @@ from facechain.gan.training.muon_optimizer import MuonAndAdam
 from facechain.gan.training.starting_weights import StartingWeights
 from facechain.gan.training.step import Trainer, derive
 from facechain.media.faces.crop_geometry_and_attributes import Floats
+from facechain.media.portraits.codes import COLUMNS, REQUESTED
 
 from .codes import FaceCodes, random_codes
 from .losses import FOCUS, colour_loss, focused, fringe_loss, pixel_loss, shared_error, without_outliers

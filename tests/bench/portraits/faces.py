@@ -18,7 +18,6 @@ from facechain.gan.measuring.portraits.labels import (
 from facechain.gan.measuring.portraits.measurements import measure_faces
 from facechain.gan.models.generators.load_generator import open_any_generator
 from facechain.gan.models.generators.onnx_generator import OnnxRenderer
-from facechain.gan.models.generators.portrait_options import PortraitOptions, portrait_codes
 from facechain.gan.models.portrait_code import SIDE
 from facechain.gan.real_faces.datasets import FaceSet, open_dataset, split_by_identity
 from facechain.gan.real_faces.decode_image import decode_image
@@ -27,6 +26,8 @@ from facechain.gan.research.portrait_training.run import open_labels
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.media.anonymization import open_detector
 from facechain.media.faces.alignment import LANDMARKS
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.options import PortraitOptions
 
 SEED = hashlib.sha256(b"facechain/bench-portraits").digest()
 

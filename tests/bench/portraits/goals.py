@@ -15,10 +15,11 @@ from scipy.spatial.distance import cdist, pdist
 
 from facechain.gan.measuring.metrics.frechet import frechet_distance
 from facechain.gan.models.face_embedding import FaceEmbedding
-from facechain.gan.models.portrait_code import ATTRIBUTES, COLUMNS
 from facechain.gan.models.recognition.onnx_recognizer import OnnxRecognizer
 from facechain.media.faces.alignment import Placement
 from facechain.media.faces.crop_geometry_and_attributes import SIDE, to_pixels
+from facechain.media.portraits.codes import COLUMNS
+from facechain.media.portraits.options import ATTRIBUTES
 
 PER_PERSON = 4
 

@@ -18,10 +18,10 @@ from facechain.gan.base.provenance_records import make_record, write_stages
 from facechain.gan.models.generators import generation, onnx_generator
 from facechain.gan.models.generators.generation import Renderer, default_micro_batch
 from facechain.gan.models.generators.load_generator import file_digest, open_any_generator
-from facechain.gan.models.generators.portrait_options import PortraitOptions
 from facechain.gan.models.generators.regenerate_image import OtherModelError, RegisteredImage, regenerate
 from facechain.gan.models.latents import latent_batch
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+from facechain.media.portraits.options import PortraitOptions
 from facechain.system import gpus
 from support.commands import failure, output
 from support.onnx_generators import write_generator, write_portraits

@@ -6,8 +6,9 @@ import numpy as np
 import pytest
 
 from facechain.gan.base.errors import ConfigError
-from facechain.gan.models.generators.portrait_options import PortraitOptions, portrait_codes, portrait_request
-from facechain.gan.models.portrait_code import ATTRIBUTES, COLUMNS, PERSON, PERSON_ATTRIBUTES, SCENE
+from facechain.media.portraits.codes import COLUMNS, PERSON, SCENE, portrait_codes
+from facechain.media.portraits.labels import portrait_request
+from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
 
 SEED = bytes(range(32))
 

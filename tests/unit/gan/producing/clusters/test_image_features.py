@@ -16,7 +16,6 @@ from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import ConfigError, DatasetError
 from facechain.gan.base.provenance_records import make_record, write_stages
-from facechain.gan.models.generators.portrait_options import SAMPLING
 from facechain.gan.producing.clusters import face_attributes
 from facechain.gan.producing.clusters.clustering import ClusteringOptions, cluster_features, cluster_images
 from facechain.gan.producing.clusters.descriptions import describe_clusters
@@ -25,6 +24,7 @@ from facechain.gan.producing.clusters.stored_images import open_stored_images
 from facechain.gan.real_faces.face_framing import FaceFraming
 from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.faces.crop_geometry_and_attributes import AGE, MALE, YAW
+from facechain.media.portraits.options import SAMPLING
 from support.commands import failure, output
 from support.faces import made_faces, png
 from support.photographs import DETECTOR, YUNET, needs_yunet, scene

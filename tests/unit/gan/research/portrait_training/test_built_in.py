@@ -9,11 +9,12 @@ import pytest
 from facechain.gan.base.provenance_records import terms_of, training_record
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator
-from facechain.gan.models.generators.portrait_options import PortraitOptions, portrait_codes
 from facechain.gan.producing.clusters.clustering import ClusteringOptions, cluster_images
 from facechain.gan.producing.clusters.descriptions import describe_clusters
 from facechain.gan.training.starting_weights import open_start
 from facechain.media.faces.crop_geometry_and_attributes import to_pixels
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.options import PortraitOptions
 
 SEED = bytes(range(32))
 PIXELS = ["a2a7aca670d7f5d3", "3756dd4530d91068", "05eeb0bcf853b52b", "c8beaf961543c136"]

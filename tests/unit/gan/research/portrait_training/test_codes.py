@@ -4,8 +4,8 @@ import cv2
 import numpy as np
 import pytest
 
-from facechain.gan.models.portrait_code import COLUMNS, PERSON, REQUESTED, SCENE
 from facechain.gan.research.portrait_training.codes import derive_codes, random_codes
+from facechain.media.portraits.codes import COLUMNS, PERSON, REQUESTED, SCENE
 
 FACES = 300
 
