@@ -20,8 +20,7 @@ from torch.nn.utils.fusion import fuse_conv_bn_eval
 from facechain.gan.base.errors import CheckpointError, MissingPackageError
 from facechain.system.install_advice import install_advice
 
-from .published_weights import FILE, PublishedWeights
-from .weights_cache import cached_weights_path
+from .published_weights import FILE, PublishedWeights, cached_weights_path
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)
 IMAGENET_STD = (0.229, 0.224, 0.225)

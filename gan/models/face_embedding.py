@@ -24,7 +24,7 @@ from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 from facechain.system.install_advice import install_advice
 
 from .layers import RGB
-from .weights_cache import cached_weights_path
+from .published_weights import cached_weights_path
 
 PACKAGE = "face_recognition_models"
 FILE = "models/dlib_face_recognition_resnet_model_v1.dat"

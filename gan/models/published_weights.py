@@ -1,10 +1,11 @@
-"""Downloads and verifies the weights of a pretrained network from huggingface.co."""
+"""Finds the weights of pretrained networks in torch's cache, or downloads and verifies them from huggingface.co."""
 
 import hashlib
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import torch
 from safetensors.torch import load_file
 from torch import Tensor
 
@@ -66,3 +67,8 @@ class PublishedWeights:
             raise CheckpointError(
                 f"cannot download {self.network}: {error!s:.300}", advice=self.by_hand
             ) from error
+
+
+def cached_weights_path(name: str) -> Path:
+    """Return the path of a weights file in torch's cache, whether or not it exists. `TORCH_HOME` moves the cache."""
+    return Path(torch.hub.get_dir()) / "checkpoints" / name

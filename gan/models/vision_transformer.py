@@ -14,8 +14,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from .layers import activated, same_size
-from .published_weights import FILE, PublishedWeights
-from .weights_cache import cached_weights_path
+from .published_weights import FILE, PublishedWeights, cached_weights_path
 
 REPOSITORY: Final = "timm/vit_small_patch16_224.augreg_in21k_ft_in1k"
 """The model's repository at huggingface.co. Its licence is Apache-2.0."""

@@ -20,9 +20,9 @@ from facechain.gan.base.device import CPU, full_precision
 from facechain.gan.base.errors import ConfigError, MissingPackageError
 from facechain.gan.models import face_embedding
 from facechain.gan.models.efficientnet import IMAGENET_MEAN, IMAGENET_STD
+from facechain.gan.models.published_weights import cached_weights_path
 from facechain.gan.models.resnet_weights import SHA256 as RESNET_SHA256
 from facechain.gan.models.resnet_weights import open_resnet_weights
-from facechain.gan.models.weights_cache import cached_weights_path
 from facechain.gan.real_faces.datasets import Pixels
 from facechain.system.install_advice import install_advice
 
