@@ -7,15 +7,17 @@ written under a temporary name and then renamed, so a killed run leaves no half-
 import hashlib
 import json
 import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any, Final, override
 
 import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.torch import save
-from torch import Tensor
+from torch import Tensor, nn
+from torch.overrides import TorchFunctionMode
 
 from facechain.consensus.audit.model_terms import TRAINED_FROM
 from facechain.consensus.base.bounded_json import parse_json
@@ -26,7 +28,6 @@ from facechain.system.files.synced import close_to_others, make_folders
 
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator
-from .unset_weights import UnsetWeights
 
 FORMAT = "facechain-generator-1"
 METADATA_KEY = "facechain"
@@ -43,6 +44,8 @@ MAX_MODEL_BYTES = 2**30
 """Size limit of a weights file. A limit is needed because the whole file is read into memory."""
 READABLE = 0o644
 """The permissions of a weights file, less the umask. A file that safetensors creates itself is only for its owner."""
+
+_DRAWS: Final = (Tensor.normal_, Tensor.uniform_, nn.init.normal_, nn.init.uniform_, nn.init.kaiming_uniform_)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -275,3 +278,24 @@ def state_tensors(state: Mapping[str, object], name: str) -> dict[str, Tensor]:
     if not isinstance(tensors, dict):
         raise CheckpointError(f"the training state is damaged: its {name} part is missing")
     return tensors
+
+
+class UnsetWeights(TorchFunctionMode):
+    """A context in which this thread leaves new parameters uninitialised. `load_state_dict` must follow.
+
+    Drawing random weights takes up to half of the time of loading. PyTorch's meta device would avoid that too, but
+    imports its compiler, which takes seconds.
+    """
+
+    @override
+    def __torch_function__(
+        self,
+        func: Callable[..., Any],
+        types: object,
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> Any:
+        options = kwargs or {}
+        if func in _DRAWS and isinstance(target := args[0] if args else options["tensor"], nn.Parameter):
+            return target
+        return func(*args, **options)

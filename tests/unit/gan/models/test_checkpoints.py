@@ -8,6 +8,7 @@ from safetensors.torch import save_file
 from facechain.gan.base.errors import CheckpointError
 from facechain.gan.models.checkpoints import (
     LoadedGenerator,
+    UnsetWeights,
     drop_old_states,
     load_generator,
     load_state,
@@ -15,6 +16,7 @@ from facechain.gan.models.checkpoints import (
     save_state,
     write_atomically,
 )
+from facechain.gan.models.generators.load_generator import find_generator
 
 
 def test_generator_comes_back_with_its_configuration(loaded: LoadedGenerator, tmp_path: Path) -> None:
@@ -95,3 +97,15 @@ def test_only_the_newest_states_are_kept(tmp_path: Path) -> None:
     drop_old_states(tmp_path)
     left = sorted(path.parent.name for path in tmp_path.glob("checkpoints/*/train_state.pt"))
     assert left == ["000000016", "000000024"]
+
+
+def test_loading_draws_no_random_numbers():
+    before = torch.get_rng_state()
+    load_generator(find_generator("celeba-32"))
+    assert torch.equal(torch.get_rng_state(), before)
+
+
+def test_other_tensors_are_still_drawn():
+    with UnsetWeights():
+        assert torch.zeros(64).normal_().any()
+        assert torch.nn.init.uniform_(torch.zeros(64)).any()
