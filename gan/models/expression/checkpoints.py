@@ -1,15 +1,18 @@
 """Save and load a facial expression classifier as one safetensors file that includes its configuration.
 
-Weights are stored with reduced precision (see the module `quantization`). A classifier's accuracy is measured
-after reading the file back, so it applies to the stored weights.
+Kernels and matrices are stored as float16 or int8. Int8 weights have one scale per output channel, stored as
+`NAME.step`. Biases and normalisation parameters stay float32. A classifier's accuracy is measured after reading the
+file back, so it applies to the stored weights.
 """
 
 import json
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
 
 import torch
+from torch import Tensor
 
 from facechain.gan.base.errors import CheckpointError, ConfigError
 from facechain.gan.models.checkpoints import read_model, write_model
@@ -18,12 +21,15 @@ from facechain.gan.models.json_fields import read_fields
 from .classes import CLASSES
 from .config import ClassifierConfig, ExpressionConfig, from_json, to_json
 from .network import ExpressionClassifier
-from .quantization import dequantize_weights, quantize_weights
 
 FORMAT: Final = "facechain-expression-1"
 EXPRESSION_FILE: Final = "expression.safetensors"
 EMBEDDED: Final = Path(__file__).parents[2] / "assets" / EXPRESSION_FILE
 MAX_FILE_BYTES: Final = 256 * 2**20
+
+STEP: Final = ".step"
+LEVELS: Final = 127
+"""Largest magnitude of an int8 weight."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,3 +112,32 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
         digest=stored.digest,
         path=chosen,
     )
+
+
+def quantize_weights(weights: Mapping[str, Tensor], *, small: bool) -> dict[str, Tensor]:
+    """Shrink weights for storage: convolution kernels and matrices become float16, or int8 if `small` is True."""
+    stored = dict(weights)
+    for name, value in weights.items():
+        if value.ndim < 2:
+            continue
+        if small:
+            largest = value.abs().amax(dim=tuple(range(1, value.ndim)), keepdim=True)
+            step = (largest / LEVELS).clamp_min(torch.finfo(value.dtype).tiny)
+            stored |= {name: (value / step).round().to(torch.int8), name + STEP: step}
+        else:
+            stored[name] = value.half()
+    return stored
+
+
+def dequantize_weights(stored: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """Convert stored int8 tensors back to floats. Raise `CheckpointError` if their scales are missing."""
+    weights = dict(stored)
+    for name, value in stored.items():
+        if value.dtype is torch.int8:
+            step = weights.pop(name + STEP, None)
+            if step is None or step.shape != (*value.shape[:1], *[1] * (value.ndim - 1)):
+                raise CheckpointError(
+                    f"the classifier file is damaged: the scales for the 8-bit weights {name} are missing"
+                )
+            weights[name] = value * step
+    return weights

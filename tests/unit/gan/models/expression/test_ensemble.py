@@ -8,11 +8,16 @@ import torch
 from facechain.cli.main import run
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.models.checkpoints import read_model, write_model
-from facechain.gan.models.expression.checkpoints import FORMAT, load_classifier, save_classifier
+from facechain.gan.models.expression.checkpoints import (
+    FORMAT,
+    dequantize_weights,
+    load_classifier,
+    quantize_weights,
+    save_classifier,
+)
 from facechain.gan.models.expression.config import TINY
 from facechain.gan.models.expression.inference import predict
 from facechain.gan.models.expression.network import ExpressionClassifier
-from facechain.gan.models.expression.quantization import dequantize_weights, quantize_weights
 from facechain.gan.research.expression.ensemble import join_classifiers
 from facechain.system.errors import ExplainedError
 
