@@ -24,8 +24,7 @@ from facechain.gan.models.expression.augment import augment, standardize
 from facechain.gan.models.expression.checkpoints import LoadedClassifier
 from facechain.gan.models.expression.config import ExpressionConfig, Optimizer, from_json, to_json
 from facechain.gan.models.expression.dataset import UNLABELLED, LabelledFaces
-from facechain.gan.models.expression.network import ExpressionClassifier
-from facechain.gan.models.expression.resnet import ResNetTrunk
+from facechain.gan.models.expression.network import ExpressionClassifier, ResNetTrunk
 from facechain.gan.models.resnet_weights import open_resnet_weights
 from facechain.gan.training.batch_order import batch_indices
 

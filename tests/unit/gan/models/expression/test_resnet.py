@@ -12,11 +12,10 @@ from torchvision.models import resnet18
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import run
 from facechain.gan.base.errors import CheckpointError, ConfigError, MissingPackageError
-from facechain.gan.models.expression import resnet
 from facechain.gan.models.expression.checkpoints import load_classifier
 from facechain.gan.models.expression.config import FER_RESNET
 from facechain.gan.models.expression.inference import views
-from facechain.gan.models.expression.network import ExpressionClassifier
+from facechain.gan.models.expression.network import ExpressionClassifier, ResNetTrunk
 from facechain.gan.models.resnet_weights import SHA256, open_resnet_weights
 from facechain.gan.research.expression.training_run import ExpressionRun
 
@@ -33,7 +32,7 @@ SMALL = replace(
 
 
 def test_the_trunk_sees_a_grey_image_as_resnet_sees_it_in_colour(resnet_file):
-    whole, trunk = resnet18().eval(), resnet.ResNetTrunk(3).eval()
+    whole, trunk = resnet18().eval(), ResNetTrunk(3).eval()
     whole.load_state_dict(load_file(resnet_file))
     trunk.take(open_resnet_weights(None))
     grey = torch.randn(2, 1, 48, 48, generator=torch.Generator().manual_seed(0))
