@@ -16,10 +16,10 @@ import numpy as np
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.models.generators.generation import Renderer, image_name
-from facechain.gan.models.generators.image_terms import ImageTerms
 from facechain.gan.models.generators.lineage import remember_generator, verdict_on
 from facechain.gan.models.generators.measurements import stages_to_register
 from facechain.gan.models.generators.output_folder import (
+    ImageTerms,
     kept_image,
     own_leftovers,
     present_images,

@@ -3,6 +3,8 @@
 A script may repeat its command, or move the images away and generate others into the same folder. The manifest, the
 table, the terms and the stage file of the earlier run are then replaced, unless the user has changed them. `stage.json` records the hashes of all but
 the terms for that purpose. Files without such a record are recognised by their exact layout.
+
+The folder has no card, so `ImageTerms` words the terms of use and the credit of its images.
 """
 
 import hashlib
@@ -12,17 +14,20 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import numpy as np
 
+from facechain.consensus.audit.model_terms import CELEBA_TERMS, FROM_PORTRAITS_TERMS
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.json_files import canonical_json, read_document
 from facechain.gan.base.provenance_records import FORMAT as STAGES_FORMAT
-from facechain.gan.base.provenance_records import StageRecord, stages_document
+from facechain.gan.base.provenance_records import StageRecord, recorded_terms, stages_document
 from facechain.gan.real_faces.datasets import Pixels
+from facechain.media.dataset.card import CELEBA_CREDIT, FAIRFACE_CREDIT, PORTRAITS_LICENSE, PORTRAITS_TERMS
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
 from facechain.media.dataset.table import FILE_NAME
@@ -36,8 +41,6 @@ from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.cut_short import is_cut_short
 
-from .image_terms import ImageTerms, is_own_text
-
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 HASHES_FIELD: Final = "written_sha256"
 
@@ -45,6 +48,46 @@ _log = logging.getLogger(__name__)
 
 _IMAGE_NAME: Final = re.compile(r"([0-9]{8}|[1-9][0-9]{8,})\.png")
 _DAMAGE: Final = (OSError, ExplainedError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageTerms:
+    """The terms of a generator's images, and the works that a user of them must credit."""
+
+    terms: str
+    credits: tuple[str, ...]
+
+    @classmethod
+    def of(cls, stages: Sequence[StageRecord]) -> Self | None:
+        """Return the terms of the images that have these records, or None if the records leave them open."""
+        terms = recorded_terms(stages)
+        return None if terms is None else cls.with_credits(terms)
+
+    @classmethod
+    def with_credits(cls, terms: str) -> Self:
+        known = {
+            PORTRAITS_TERMS: FAIRFACE_CREDIT,
+            FROM_PORTRAITS_TERMS: FAIRFACE_CREDIT,
+            CELEBA_TERMS: CELEBA_CREDIT,
+        }
+        return cls(terms=terms, credits=tuple(dict.fromkeys(known[part] for part in known if part in terms)))
+
+    def text(self) -> str:
+        """Return the content of the file with the terms. The terms are indented, so that Markdown shows them as they are."""
+        parts = [
+            "# Terms of these images",
+            "They are AI-generated, and were made with facechain. Their terms of use are:",
+            f"    {' '.join(self.terms.split())}",
+            *([f"The licence: <{PORTRAITS_LICENSE}>"] if PORTRAITS_TERMS in self.terms else []),
+            *(f"Credit: {credit}" for credit in self.credits),
+        ]
+        return "\n\n".join(parts) + "\n"
+
+
+def is_own_text(text: str, stages: Sequence[StageRecord]) -> bool:
+    """Return whether a text is what `ImageTerms.text` gives for these records or for a built-in generator."""
+    known = (PORTRAITS_TERMS, CELEBA_TERMS, recorded_terms(stages))
+    return any(text == ImageTerms.with_credits(terms).text() for terms in known if terms)
 
 
 def present_images(out: Path, indices: range) -> list[int]:
