@@ -3,6 +3,8 @@
 It takes one aligned face of 112 x 112 pixels, and returns one vector. Other sizes, such as SphereFace's 96 x 112,
 and channels in the last place are accepted too. A similarity transform brings the eyes, the nose and the corners of the
 mouth closest to `FIVE_POINTS`.
+
+An ONNX file does not say how it expects its pixels, so `INPUT_FORMS` lists the usual ways.
 """
 
 import hashlib
@@ -21,7 +23,6 @@ from facechain.media.faces.crop_geometry_and_attributes import Floats
 from facechain.media.formats.onnx_file import OnnxRefused, weight_files
 from facechain.media.onnx_network import OnnxNetwork
 
-from .input_forms import InputForm
 from .similarity import unit_rows
 
 SIDE: Final = 112
@@ -38,6 +39,38 @@ FORM_ADVICE: Final = "specify an ONNX file that takes one aligned face of 112x11
 
 type Face = tuple[Pixels, Array]
 """An RGB image, and the five landmarks of a face in it."""
+
+RANGES: Final[dict[str, tuple[tuple[float, ...], tuple[float, ...]]]] = {
+    "-1 to 1": ((127.5,), (1.0,)),
+    "0 to 255": ((1.0,), (0.0,)),
+    "0 to 1": ((255.0,), (0.0,)),
+    "ImageNet's mean and deviation": ((58.395, 57.12, 57.375), (2.1179, 2.0357, 1.8044)),
+}
+"""For each range of values: by what red, green and blue are divided, and what is then subtracted."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InputForm:
+    """The range of values and the order of the colours that a network gets."""
+
+    values: str = "-1 to 1"
+    """A key of `RANGES`."""
+    is_bgr: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.values}, BGR" if self.is_bgr else self.values
+
+    def apply(self, crop: Pixels) -> Floats:
+        """Convert an RGB image (H, W, 3) to this form."""
+        divisor, shift = (np.array(numbers, np.float32) for numbers in RANGES[self.values])
+        scaled = np.asarray(crop / divisor - shift, dtype=np.float32)
+        return scaled[..., ::-1] if self.is_bgr else scaled
+
+
+INPUT_FORMS: Final = tuple(
+    InputForm(values=values, is_bgr=is_bgr) for is_bgr in (False, True) for values in RANGES
+)
+"""All forms, the more usual ones first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,8 +13,7 @@ from facechain.gan.real_faces.datasets import FaceSet
 from facechain.system.resources import usable_cores
 
 from .face_reader import FaceReader, named_files, read_whole
-from .input_forms import INPUT_FORMS, RANGES, InputForm
-from .onnx_recognizer import Face, OnnxRecognizer, Window
+from .onnx_recognizer import INPUT_FORMS, RANGES, Face, InputForm, OnnxRecognizer, Window
 from .similarity import spread
 
 PAIRS: Final = 48

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from facechain.gan.models.recognition.face_reader import FaceReader
-from facechain.gan.models.recognition.input_forms import INPUT_FORMS
+from facechain.gan.models.recognition.onnx_recognizer import INPUT_FORMS
 from facechain.gan.models.recognition.other_faces import embed_other_faces
 from facechain.gan.models.recognition.real_people import Progress, RealPeople, Share, embed_files
 from facechain.gan.models.recognition.recognizer_trial import try_recognizer

@@ -4,8 +4,7 @@ import numpy as np
 import pytest
 
 from facechain.gan.models.recognition.face_reader import FaceReader
-from facechain.gan.models.recognition.input_forms import INPUT_FORMS, RANGES
-from facechain.gan.models.recognition.onnx_recognizer import OnnxRecognizer
+from facechain.gan.models.recognition.onnx_recognizer import INPUT_FORMS, RANGES, OnnxRecognizer
 from facechain.gan.models.recognition.recognizer_trial import try_recognizer
 from facechain.gan.real_faces.datasets import open_dataset
 from support.photographs import drawn_faces
