@@ -34,9 +34,8 @@ from .feature_metrics import Sample, compare, inception_scores
 from .pixel_statistics import compare_pairs, compare_statistics
 from .png_timing import CodecTimes, measure_codec
 from .record_run_quality import evenly_spaced
-from .rendering import open_renderer
+from .rendering import Speed, measure_speed, open_renderer
 from .results_and_intervals import MetricResult
-from .speed import Speed, measure_speed
 
 LEAST_IMAGES = 10
 REPORT_FILE = "evaluation.json"
