@@ -1,5 +1,10 @@
-"""Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card."""
+"""Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card.
 
+If the generator is to be published, its file goes into the folder too, from where `submit` uploads it. Nothing else
+of its run is read.
+"""
+
+import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -10,7 +15,7 @@ from typing import Final
 from facechain.consensus.audit.batch_versions import REPLACES_DETAIL
 from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.errors import ConfigError
+from facechain.gan.base.errors import CheckpointError, ConfigError
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.base.provenance_records import (
     StageRecord,
@@ -20,9 +25,11 @@ from facechain.gan.base.provenance_records import (
     terms_of,
     training_record,
 )
-from facechain.gan.models.generators.generation import image_name
+from facechain.gan.models.generators.generation import AnyGenerator, image_name
+from facechain.gan.models.generators.load_generator import file_digest, file_format
 from facechain.gan.producing.existing_images.folder_labels import SOURCE
 from facechain.gan.producing.existing_images.image_folder import ImageFolder
+from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
 from facechain.media.dataset.label_commitment import commit_to_labels
@@ -41,7 +48,6 @@ from facechain.system.files.atomic_write import write_file
 
 from .chunk import Chunk
 from .folder import BatchFacts
-from .model_file import add_model_file
 from .options import BatchOptions
 from .source import BatchSource
 
@@ -238,3 +244,38 @@ def _with_details(facts: BatchFacts, details: dict[str, str]) -> BatchFacts:
         for stage in facts.stages
     )
     return replace(facts, stages=tuple(stages))
+
+
+def add_model_file(folder: Path, loaded: AnyGenerator) -> PublishedModel:
+    """Copy the generator's file into a new batch folder.
+
+    If a neighbouring batch folder already has a copy, that copy is hard-linked instead. The original is never
+    linked, because an exporter may overwrite it in place.
+
+    Raises:
+        CheckpointError: the generator's file has changed since it was loaded.
+    """
+    target = folder / f"generator.{file_format(loaded)}"
+    if not _link_earlier_copy(target, loaded.digest):
+        shutil.copyfile(loaded.path, target)
+        if file_digest(target) != loaded.digest:
+            raise CheckpointError(
+                f"{loaded.path} has changed since it was loaded", advice="run the command again"
+            )
+    return PublishedModel(
+        name=target.name, content=RecordedFile(digest=loaded.digest, size_bytes=target.stat().st_size)
+    )
+
+
+def _link_earlier_copy(target: Path, digest: bytes) -> bool:
+    with suppress(OSError):
+        copies = (
+            path
+            for path in target.parent.parent.glob(f"*/{target.name}")
+            if path.with_name(BATCH_FILE).is_file()
+        )
+        newest = max(copies, key=lambda path: path.stat().st_mtime_ns, default=None)
+        if newest is not None and not newest.is_symlink() and file_digest(newest) == digest:
+            target.hardlink_to(newest)
+            return True
+    return False
