@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import unquote
 
+from facechain.consensus.base.display import size_text
 from facechain.consensus.base.steps import Step
 from facechain.gan.base.errors import ImageStoreError, MissingPackageError
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file
@@ -28,6 +29,7 @@ from facechain.system.files.s3_folders import S3Client, S3Path
 from facechain.system.files.synced import closed_mode, make_folders, sync_files
 from facechain.system.files.temporary import temporary_file
 from facechain.system.install_advice import install_advice
+from facechain.system.resources import free_bytes, free_inodes
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20
@@ -41,6 +43,11 @@ _FILE_MODE: Final = 0o666
 """The permissions of a local file, less the umask."""
 _PASSWORD: Final = re.compile(r"//[^/:@]*:(.*?)@(?=[^@]*?(?:::|$))")
 """Finds the password in a URL, even one with a slash that was not percent-encoded, as secret keys of S3 have."""
+
+PNG_SHARE: Final = 0.5
+"""About how large the PNG file of a face is, as a share of the bytes of its pixels."""
+BLOCK_BYTES: Final = 4_096
+"""Most file systems give each file a multiple of this many bytes."""
 
 
 class ImageStore:
@@ -320,3 +327,33 @@ def _write_local(final: str, data: bytes, mode: int) -> None:
         make_folders(Path(final).parent.parent)
         os.makedirs(os.path.dirname(final), exist_ok=True)
         write_file(final, data, mode=mode, durability=Durability.NONE)
+
+
+def space_warning(store: ImageStore, out: Path, *, count: int, width: int, height: int) -> str | None:
+    """Return a warning if `count` images are unlikely to fit into `store`, and otherwise None.
+
+    The batch folder `out` counts too if it is on the same disk. Quotas are not seen, and a bucket is not checked.
+    """
+    if store.folder is None:
+        return None
+    try:
+        folder = _nearest_existing(store.folder)
+        is_same_disk = folder.stat().st_dev == _nearest_existing(out).stat().st_dev
+        spare_bytes, spare_files = free_bytes(folder), free_inodes(folder)
+    except OSError:  # writing to it will fail with a better message
+        return None
+    files = count * (2 if is_same_disk else 1)
+    needed_bytes = files * -(-round(width * height * 3 * PNG_SHARE) // BLOCK_BYTES) * BLOCK_BYTES
+    if spare_bytes is not None and needed_bytes > spare_bytes:
+        lack = f"about {size_text(needed_bytes)}, and only {size_text(spare_bytes)} are free"
+    elif spare_files is not None and files > spare_files:
+        lack = f"{files:,} files, and its disk has room for only {spare_files:,}"
+    else:
+        return None
+    subject = "Together with the batch folder, they" if is_same_disk else "They"
+    return f"the copies of the images are unlikely to fit in {store.folder}. {subject} need {lack}; {OTHER_STORE}"
+
+
+def _nearest_existing(path: Path) -> Path:
+    path = path.absolute()
+    return next(folder for folder in (path, *path.parents) if folder.exists())

@@ -35,12 +35,11 @@ from .existing_images.image_folder import open_image_folder
 from .filtering.build_release_filter import CalibratedFilter, ReferenceFaces
 from .filtering.filter_framing import ADVICE, check_framing
 from .generator_choice import open_chosen_generator, with_micro_batch
-from .imagestore import ImageStore
+from .imagestore import ImageStore, space_warning
 from .messages import Messages
 from .options import DEFAULT_COUNT, BatchOptions, Mark, ProducerSettings
 from .refusals import check_default_data, check_source
 from .source import BatchSource
-from .store_space import space_warning
 from .unfinished_run import stopped_description, stopped_generator
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.cli.production import produce_progress
-from facechain.gan.producing import imagestore, store_space
+from facechain.gan.producing import imagestore
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -91,7 +91,7 @@ def test_the_progress_line_moves_during_a_step_that_cannot_count(drawn, monkeypa
     ],
 )
 def test_copies_that_are_unlikely_to_fit_get_a_warning(capsys, monkeypatch, measure, free, is_warned):
-    monkeypatch.setattr(store_space, measure, lambda _: free)
+    monkeypatch.setattr(imagestore, measure, lambda _: free)
     warnings = output(capsys, *PRODUCE, "--count", "5")["warnings"]
     assert ["--store" in warning for warning in warnings] == ([True] if is_warned else [])
 
