@@ -4,30 +4,36 @@
         submit(batch.path)
 
 The release filter is opened in a step of its own, because that can take minutes and reports its progress.
+
+A batch that must be refused is refused here, before it is made, whether or not it is to be submitted.
 """
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.generators.generation import portrait_options_for
-from facechain.gan.models.generators.lineage import remember_generator
+from facechain.gan.models.generators.lineage import is_weak_for_people, remember_generator
 from facechain.gan.models.recognition.real_people import Progress
 from facechain.gan.real_faces.aligned_crops import are_crops
+from facechain.gan.real_faces.data_record import TrainedSet
+from facechain.gan.real_faces.training_files import has_training_image
 from facechain.media.built_in_generators import built_in_generator, is_provable
 from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.local_names import neutral_names
 from facechain.media.dataset.published_model import RISKS
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.disclosure import Disclosure
-from facechain.media.errors import MarkError
+from facechain.media.disclosure import LEAVE_OUT, Disclosure, Options, Refusal
+from facechain.media.errors import CropsRefusedError, MarkError, UnfilteredRefusedError
 from facechain.media.files.generator_verdict import GeneratorVerdict
-from facechain.media.privacy.rules import Finding
+from facechain.media.privacy.rules import Facts, Finding, refusals
 
 from .data_set import check_publishable
 from .description import BatchDescription
@@ -38,8 +44,7 @@ from .generator_choice import open_chosen_generator, with_micro_batch
 from .imagestore import ImageStore, space_warning
 from .messages import Messages
 from .options import DEFAULT_COUNT, BatchOptions, Mark, ProducerSettings
-from .refusals import check_default_data, check_source
-from .source import BatchSource
+from .source import BatchSource, has_images
 from .unfinished_run import stopped_description, stopped_generator
 
 if TYPE_CHECKING:
@@ -48,6 +53,9 @@ if TYPE_CHECKING:
 STORE_FOLDER: Final = "images"
 EXPRESSION_SIDE: Final = 48
 """The size of the faces on which the built-in expression classifier was trained."""
+
+NEIGHBOURS_MAX: Final = 200
+"""How many entries beside a vanished folder of training images are searched, in case it was only renamed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -291,3 +299,42 @@ def _classifier(settings: ProducerSettings) -> FaceClassifier:
     from facechain.gan.models.expression.annotate_batch_folder import FaceClassifier
 
     return FaceClassifier("cpu" if settings.is_on_ray else settings.device)
+
+
+def check_source(options: BatchOptions, source: BatchSource) -> None:
+    """Refuse real faces, and a generator that must not be published for a reason that no record may state."""
+    if source.folder is not None and (
+        refused := refusals(Facts(found=source.folder.found), options.disclose)
+    ):
+        raise CropsRefusedError.of(refused, disclosed=options.disclose)
+    if options.publish_model and source.generator is not None and is_weak_for_people(source.generator):
+        found = {str(Finding.WEAK_FOR_PEOPLE): ["this batch"]}
+        if refused := refusals(Facts(found=found), options.disclose):
+            raise UnfilteredRefusedError.of(refused, disclosed=options.disclose)
+
+
+def check_default_data(options: BatchOptions, source: BatchSource) -> None:
+    """Refuse a new batch whose default filter needs data that is gone, so that no filter is dropped unasked."""
+    sets = [each for each in source.trained_sets() if each.path is not None]
+    if not (gone := next((each for each in sets if not has_images(Path(str(each.path)))), None)):
+        return
+    reason = f"the release filter needs the training images in {gone.path}, which are no longer there"
+    place = _renamed(gone)
+    if len({each.path for each in sets}) == 1:
+        change = None if place is None else {"--reference": str(place)}
+        moved = Refusal(reason=reason, safer_step="name their new place with --reference", change=change)
+    else:  # a --reference would replace the data of all the runs
+        moved = Refusal(reason=reason, safer_step="move them back, or put a link to their new place there")
+    public = {"--publish-model": options.publish_model, "--publish-labels": options.publish_labels}
+    private: Options = {"--private": None} if options.public else {}
+    without = Refusal(
+        safer_step="or go on with --filter none, with which a public batch needs --disclose unfiltered",
+        change={"--filter": "none", **private, **{name: LEAVE_OUT for name in public if public[name]}},
+    )
+    raise UnfilteredRefusedError.of([moved, without])
+
+
+def _renamed(gone: TrainedSet) -> Path | None:
+    folder = Path(str(gone.path)).parent
+    neighbours = islice(sorted(folder.iterdir()), NEIGHBOURS_MAX) if os.access(folder, os.R_OK) else ()
+    return next((path for path in neighbours if gone.run and has_training_image(path, Path(gone.run))), None)
