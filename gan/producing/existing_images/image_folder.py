@@ -2,11 +2,15 @@
 
 An image's index is its position among the folder's images. Of its file, only the pixels are taken, as a viewer
 would show them on white. People and labels come from the folder's tables and subfolders.
+
+The terms of use and the verdict that facechain recorded with the images are read too, so that a batch made from
+them keeps both.
 """
 
 import hashlib
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path, PurePosixPath
@@ -14,7 +18,11 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
+from facechain.consensus.audit.model_terms import CELEBA_TERMS
 from facechain.gan.base.errors import DatasetError
+from facechain.gan.base.json_files import DOCUMENT_BYTES_MAX
+from facechain.gan.base.provenance_records import StageRecord, recorded_terms
+from facechain.gan.real_faces.csv_tables import read_text
 from facechain.gan.real_faces.datasets import IMAGE_SUFFIXES, Pixels
 from facechain.gan.real_faces.decode_image import decode_image, on_white
 from facechain.gan.real_faces.identities import PeopleRule
@@ -22,6 +30,7 @@ from facechain.gan.real_faces.ingest_statistics import IngestStatistics
 from facechain.gan.real_faces.label_tables import LabelTables
 from facechain.gan.real_faces.list_files import File, list_files, one_file
 from facechain.gan.real_faces.person_folders import people_by_folder
+from facechain.media.dataset.batch_file import parse_batch_file
 from facechain.media.dataset.layout import (
     BATCH_FILE,
     IMAGES,
@@ -30,15 +39,18 @@ from facechain.media.dataset.layout import (
     STAGE_FILE,
     is_produced_folder,
 )
+from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
 from facechain.media.dataset.table import CLUSTER
+from facechain.media.files.file_origin import has_guessable_seed
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.pixels.open_image import to_rgb
 from facechain.media.privacy.image_index import ImageIndex
 from facechain.media.privacy.rules import Finding, Findings
+from facechain.system.errors import ExplainedError
+from facechain.system.files.file_names import ORIGIN_FILE
 
 from .folder_guards import ExaminedImage, check_origin, check_stated_origin, judge_images, origin_in
 from .folder_labels import FolderLabels
-from .folder_terms import combined_terms, terms_in, verdict_in
 
 _log = logging.getLogger(__name__)
 
@@ -242,3 +254,37 @@ class FolderReader:
 
 def _is_image(file: File) -> bool:
     return PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES
+
+
+def terms_in(file: File) -> str | None:
+    """Return the terms in a file that `produce`, `generate` or `fetch` wrote. Any other file gives None."""
+    name = PurePosixPath(file.path).name
+    with suppress(ExplainedError, KeyError, TypeError, ValueError, RecursionError):
+        if name in {BATCH_FILE, STAGE_FILE}:
+            stages = parse_batch_file(file.read(DOCUMENT_BYTES_MAX), file.path).stages
+            return recorded_terms(tuple(map(StageRecord.from_json, stages)))
+        if name == REGISTRATION_FILE:
+            registration = parse_registration(read_text(file, FILE_BYTES_MAX), file.path)
+            return None if registration is None else registration.terms
+    return None
+
+
+def verdict_in(file: File) -> GeneratorVerdict:
+    """Return the verdict in a file that `produce`, `generate` or `mark` wrote. Any other has nothing against its images."""
+    name = PurePosixPath(file.path).name
+    with suppress(ExplainedError, KeyError, TypeError, ValueError, RecursionError):
+        if name in {BATCH_FILE, STAGE_FILE}:
+            return GeneratorVerdict.of_record(file.read(DOCUMENT_BYTES_MAX))
+        if name == ORIGIN_FILE:
+            return GeneratorVerdict(is_seed_guessable=has_guessable_seed(file.read(DOCUMENT_BYTES_MAX)))
+    return GeneratorVerdict()
+
+
+def combined_terms(found: Iterable[str | None]) -> str | None:
+    """Join the distinct terms of a folder's parts, with the restriction of `celeba-32` first."""
+    distinct = set(filter(None, found))
+    longest = (
+        terms for terms in distinct if not any(other.startswith(terms) for other in distinct - {terms})
+    )
+    ordered = sorted(longest, key=lambda terms: (not terms.startswith(CELEBA_TERMS), terms))
+    return "; other images: ".join(ordered) or None
