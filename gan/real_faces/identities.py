@@ -5,20 +5,22 @@ person.
 
 If the evidence is unclear, the images stay unnamed and the user gets a warning. A wrong guess could put
 photographs of one person into both the training and the held-out set.
+
+CelebA's list is read both as it is published and as people save it again. The original has no header, and a space
+between an image's file name and its person's number.
 """
 
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from pathlib import PurePosixPath
 from typing import Final
 
 from facechain.media.files.label_csv import CsvRow, split_cell_lines
 
-from .celeba_identities import read_identity_list
-from .csv_tables import first_line, read_file_table
+from .csv_tables import first_line, read_file_table, read_text
 from .ingest_statistics import UNUSED_TABLE, IngestStatistics
 from .label_path_matching import (
     PERSON_COLUMNS,
@@ -52,6 +54,14 @@ NAME_ENDS: Final = " _.-"
 
 MAX_IMAGES_PER_PERSON: Final = 500
 """If a data set's folders hold more images than this on average, they are not assumed to be one per person."""
+
+MAX_LIST_BYTES: Final = 2**26
+
+_PLAIN_LINE: Final = re.compile(r"(\S+\.\w+)[\s,;]+(\d+)")
+_NUMBER: Final = re.compile(r"(\d+)(?:\.0+)?")
+"""Matches a person's number. pandas writes 7.0 where a column has gaps."""
+_FILE_NAME: Final = re.compile(r".+\.[A-Za-z]\w*")
+_BETWEEN_CELLS: Final = re.compile(r"""[\s,;|"\ufeff]+""")
 
 
 class PeopleRule(StrEnum):
@@ -277,3 +287,36 @@ def _by_numbering(paths: Sequence[str]) -> list[str]:
 def may_be_person(folder: str) -> bool:
     """Return whether a folder's name could be that of a person. `vggface2_train`, for example, could not."""
     return not any(map(NO_PERSON.fullmatch, re.split(f"[{NAME_ENDS}]", folder)))
+
+
+def read_identity_list(file: File, rules: ReadingRules) -> dict[str, str]:
+    """Return the person in each image that the list names, by the image's file name.
+
+    Raises:
+        DatasetError: the list is too large, or its text is malformed or in an unknown encoding.
+    """
+    lines = read_text(file, MAX_LIST_BYTES).splitlines()
+    if rules.lists_as_first:
+        return {
+            pair[1]: f"celeba_{pair[2]}" for line in lines if (pair := _PLAIN_LINE.fullmatch(line.strip()))
+        }
+    pairs = _by_headings(file, rules) or _by_position(lines)
+    return {image: f"celeba_{number}" for image, number in pairs}
+
+
+def _by_headings(file: File, rules: ReadingRules) -> list[tuple[str, str]]:
+    rows = read_file_table(file, PERSON_COLUMNS, rules)
+    cells = (
+        (row.file(rules.file_column), _NUMBER.fullmatch(row.value(PERSON_COLUMNS))) for row in rows or ()
+    )
+    return [(image, number[1]) for image, number in cells if image and number]
+
+
+def _by_position(lines: list[str]) -> Iterator[tuple[str, str]]:
+    """Read a list without known headings. A row ends with the file name and the number, and may start with its own."""
+    for line in lines:
+        cells = [cell for cell in _BETWEEN_CELLS.split(line) if cell]
+        if len(cells) == 3 and cells[0].isdecimal():
+            del cells[0]
+        if len(cells) == 2 and _FILE_NAME.fullmatch(cells[0]) and (number := _NUMBER.fullmatch(cells[1])):
+            yield cells[0], number[1]
