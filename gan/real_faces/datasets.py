@@ -26,7 +26,7 @@ from .ingest_statistics import IngestStatistics
 from .list_files import list_files
 from .reading_rules import LATEST_RULES, ReadingRules
 from .remembered_faces import RealFaces, remember_faces
-from .twin_images import group_leaders, twin_pairs
+from .source_duplicates import group_leaders, twin_pairs
 
 IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"

@@ -20,8 +20,7 @@ from .ingest_statistics import COPY, IngestStatistics
 from .list_files import File
 from .reading_rules import LATEST_RULES, ReadingRules
 from .remembered_faces import RealFaces
-from .source_duplicates import DuplicateIndex
-from .twin_images import sketch
+from .source_duplicates import DuplicateIndex, sketch
 
 MAX_IMAGES: Final = 1_000_000
 PROBLEMS_SHOWN: Final = 8
