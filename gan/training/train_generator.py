@@ -77,7 +77,7 @@ from facechain.gan.models.generators.lineage import (
 from facechain.gan.models.generators.load_generator import file_digest
 from facechain.gan.models.latents import latent_batch
 from facechain.gan.models.networks import parameter_count
-from facechain.gan.real_faces.data_name import DataName
+from facechain.gan.real_faces.data_name import DataName, rename_data, stored_data_name
 from facechain.gan.real_faces.data_record import DataRecord, read_data_facts, read_data_record
 from facechain.gan.real_faces.dataset_comparison import FILES, as_run_read, describe_split_fault, differences
 from facechain.gan.real_faces.datasets import FaceSet, Pixels, split_by_identity
@@ -116,7 +116,6 @@ from .distributed import ALONE, ProcessGroup
 from .fine_tune_on_feature_sums import AdaptingTrainer
 from .loop import Tick, train
 from .moment_matching import MatchingTrainer
-from .run_data_name import rename_data, stored_data_name
 from .run_verdict import RunVerdict
 from .starting_weights import StartingWeights, keep_ancestor, kept_ancestor
 from .step import Trainer
