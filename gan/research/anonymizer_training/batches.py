@@ -2,17 +2,21 @@
 
 This module decides how often each training face is sampled, and converts the sampled faces to tensors.
 `training_steps` describes the networks that are trained on them: the probe, the painter and the enlarger.
+
+The probe's faces are changed at random, which teaches it to cope with small, misaligned and badly lit faces.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
 
+import cv2
 import numpy as np
 import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
+from facechain.gan.real_faces.datasets import Pixels
 from facechain.media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued, filler
 from facechain.media.anonymization.skin_tone import measure_tone, skin_likelihood
 from facechain.media.faces.crop_geometry_and_attributes import (
@@ -21,8 +25,10 @@ from facechain.media.faces.crop_geometry_and_attributes import (
     CONTEXT,
     CROP,
     FACE,
+    MARGIN,
     PADDED_MASK,
     SKIN,
+    TEMPLATE,
     TONE,
     YAW,
     Floats,
@@ -31,7 +37,6 @@ from facechain.media.faces.crop_geometry_and_attributes import (
     to_planes,
 )
 
-from .augment import degrade, vary
 from .networks import face_box
 from .training_data import Examples
 
@@ -51,6 +56,8 @@ _BESIDE_JAW: Final = (slice(52, 60), (slice(17, 20), slice(56, 59)))
 _ABOVE_BROWS: Final = (slice(29, 33), (slice(28, 34), slice(34, 42), slice(42, 48)))
 _INSIDE: Final = PADDED_MASK[FACE]
 _FADE: Final = torch.from_numpy(FADE)
+
+_CENTRE = (TEMPLATE.mean(axis=0) + MARGIN).tolist()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -214,3 +221,36 @@ def _age_weights(values: Floats) -> Chances:
 def _normalised(weights: NDArray[np.generic]) -> Chances:
     exact = weights.astype(np.float64)
     return np.asarray(exact / exact.sum())
+
+
+def vary(crop: Pixels, rng: np.random.Generator, *, misalignment: float) -> Pixels:
+    """Randomly shift, rotate and scale a face crop, to imitate an alignment error of about `misalignment` pixels.
+
+    Half of the time, its brightness and colours are changed too.
+    """
+    angle, zoom, *shift = misalignment * rng.normal(size=4)
+    matrix = cv2.getRotationMatrix2D(_CENTRE, 3 * angle, 1 + 0.04 * zoom)
+    matrix[:, 2] += shift
+    moved = cv2.warpAffine(crop, matrix, crop.shape[:2], borderMode=cv2.BORDER_REPLICATE)
+    if rng.random() < 0.5:
+        return cast("Pixels", moved)
+    saturation = 0.0 if rng.random() < 0.08 else rng.uniform(0.6, 1.15)
+    gain, haze = rng.uniform(0.6, 1.3) * rng.normal(1, 0.04, (3, 1)), rng.uniform(0, 0.1)
+    mixing = (1 - haze) * gain * (saturation * np.eye(3) + (1 - saturation) / 3)
+    return cast("Pixels", cv2.transform(moved, np.hstack([mixing, np.full((3, 1), 160 * haze)])))
+
+
+def degrade(crop: Pixels, rng: np.random.Generator) -> Pixels:
+    """Sometimes make a crop look small, sharpened or cut off by the edge of its photograph."""
+    image, size, draw = crop, crop.shape[:2], rng.random()
+    if draw < 0.2:
+        side = int(rng.integers(26, 64))
+        image = cast(
+            "Pixels", cv2.resize(cv2.resize(image, (side, side), interpolation=cv2.INTER_AREA), size)
+        )
+    elif draw < 0.6:
+        image = cast("Pixels", cv2.addWeighted(image, 1.8, cv2.blur(image, (3, 3)), -0.8, 0))
+    if rng.random() < 0.08:
+        edge, depth = np.rot90(image, int(rng.integers(4))), int(rng.integers(8, 24))
+        edge[:depth] = edge[depth]
+    return image
