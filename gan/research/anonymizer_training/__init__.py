@@ -10,5 +10,5 @@
   perceptual loss and a discriminator.
 
 `latent_prior` then learns which latent vectors real faces have, and `latent_spread` how far new faces may
-vary. `assemble_generator` and `export` turn the result into a model folder.
+vary. `export` turns the result into a model folder.
 """

@@ -1,25 +1,76 @@
-"""Exports the trained networks that replace faces in photographs, as a folder of ONNX files for the anonymiser."""
+"""Exports the trained networks that replace faces in photographs, as a folder of ONNX files for the anonymiser.
 
+The prior turns random numbers into a latent vector, the painter network draws a small face from that and from
+attributes such as age ("steering values"), and the enlarger network scales the face up.
+"""
+
+import copy
 import io
 import json
 import warnings
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 import numpy as np
 import torch
 from torch import Tensor, nn
 
 from facechain.media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
-from facechain.media.faces.crop_geometry_and_attributes import VALUES
+from facechain.media.faces.crop_geometry_and_attributes import BINARY, VALUES
 from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
 from facechain.system.files.atomic_write import write_file
 
-from .assemble_generator import FaceSampler
-from .networks import Probe
+from .latent_prior import CodePrior, fitting_steps
+from .latent_spread import LatentSpread
+from .networks import CONDITIONS, Probe
+from .training import Training
+from .training_data import Examples
 
 OPSET: Final = 13
 """The ONNX operator set of the exported networks. Every supported version of ONNX Runtime reads it."""
+
+SHARPNESS: Final = 0.3
+"""The sharpness that the exported generator is asked to give every face, on a scale from -1 to 1."""
+_LIMITS: Final = torch.full((CONDITIONS,), 10.0).index_fill_(0, torch.arange(CONDITIONS)[BINARY], 1)
+"""The largest inputs of the prior: 1 for smile, sex and glasses, and in effect no limit for the others."""
+
+
+class FaceSampler(nn.Module):
+    """The exported network that generates faces (N, 3, 144, 120) for the anonymiser.
+
+    Its inputs are scaled face attributes such as age ("steering values"), random numbers and a background.
+    The output is in the anonymiser's relative colours, not in 8-bit RGB.
+
+    Once the training is finished, the prior and its spread are fitted here, which takes a few minutes. Until
+    then the latent vectors are random vectors of a fixed length.
+    """
+
+    def __init__(self, training: Training, examples: Examples) -> None:
+        super().__init__()
+        plan = training.plan
+        last_stage_done = training.done - plan.probe_steps - plan.painter_steps
+        self.painter, self.enlarger = copy.deepcopy(
+            training.enlarging.networks(last_stage_done, plan.enlarger_steps)
+        )
+        with torch.random.fork_rng(devices=[]):
+            torch.manual_seed(plan.seed)
+            prior = CodePrior()
+        self.codes = LatentSpread(prior)
+        if last_stage_done >= plan.enlarger_steps:
+            rng = np.random.default_rng([plan.seed, training.done])
+            prior.fit(training.painting.encode, examples, rng, fitting_steps(len(examples.crops)))
+            if plan.perceptual:
+                self.codes.fit_gains(self.painter, self.enlarger, examples, rng)
+            self.codes.fit_distance(examples, rng)
+        self.with_sharpness, identity = nn.Linear(CONDITIONS - 1, CONDITIONS), torch.eye(CONDITIONS)
+        self.with_sharpness.load_state_dict({"weight": identity[:, :-1], "bias": SHARPNESS * identity[-1]})
+        self.eval().requires_grad_(requires_grad=False)
+
+    def forward(self, values: Tensor, code: Tensor, background: Tensor) -> Tensor:
+        conditions = self.with_sharpness(values)
+        # The anonymiser exaggerates some values for the painter. With those, the prior would give caricatures.
+        face = self.painter(conditions, self.codes(conditions.minimum(_LIMITS).maximum(-_LIMITS), code))
+        return cast("Tensor", self.enlarger(background, *face)[0])
 
 
 def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:

@@ -30,8 +30,7 @@ from facechain.media.faces.crop_geometry_and_attributes import AGE, BINARY, CROP
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD
 from facechain.system.files.atomic_write import write_file
 
-from .assemble_generator import FaceSampler
-from .export import export_networks
+from .export import FaceSampler, export_networks
 from .format1_export import export_format1_run, is_format1_run
 from .training import Plan, Progress, Training
 from .training_data import Examples, open_training_data

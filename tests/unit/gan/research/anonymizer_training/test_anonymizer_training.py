@@ -17,7 +17,6 @@ from facechain.cli.main import run
 from facechain.gan.base.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.models.checkpoints import newest_state
 from facechain.gan.research.anonymizer_training import train_and_export, training
-from facechain.gan.research.anonymizer_training.assemble_generator import FaceSampler
 from facechain.gan.research.anonymizer_training.batches import (
     draw_faces,
     draw_for_probe,
@@ -25,6 +24,7 @@ from facechain.gan.research.anonymizer_training.batches import (
     prior_chances,
     probe_chances,
 )
+from facechain.gan.research.anonymizer_training.export import FaceSampler
 from facechain.gan.research.anonymizer_training.latent_prior import FITTING_BATCH, CodePrior, fitting_steps
 from facechain.gan.research.anonymizer_training.networks import (
     CONDITIONS,
