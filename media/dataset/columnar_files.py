@@ -18,9 +18,8 @@ from facechain.system.files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadab
 from facechain.system.files.zip_bomb_limits import ADVICE, NestingBudget
 from facechain.system.install_advice import install_advice
 
-from .arrow_sizes import unpacked_sizes
+from .columnar_sizes import chunk_size, unpacked_sizes
 from .forms import ARROW_FILE_START, PARQUET_START
-from .parquet_pages import chunk_size
 
 ROWS_AT_ONCE: Final = 16
 UNPACKED_BYTES: Final = 2**26
