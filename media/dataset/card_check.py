@@ -5,6 +5,9 @@ replace. Without patterns, it chooses among all visible files by their names. A 
 
 These checks catch common mistakes. They can never be complete, so nothing is proven by them, and they get no further
 rules. Only an exact folder is proven as a whole.
+
+The features that a card declares are checked too, because by them `datasets` turns a text into an image and a
+number into a class.
 """
 
 import fnmatch
@@ -23,7 +26,6 @@ from facechain.system.files.file_sources import LEADS_OUT
 
 from . import layout
 from .card import CARD_BYTES_MAX, license_of
-from .card_features import check_features
 from .columnar_files import ColumnarFile
 from .croissant import FILE_BYTES_MAX, read_sources
 from .label_tables import LOADER_TABLES, TABLE_SUFFIXES, sidecar_names
@@ -65,6 +67,8 @@ _SAVED_FILES: Final = frozenset({_SAVED_FEATURES_FILE, "state.json", "dataset_di
 """What `save_to_disk` writes beside its Arrow files."""
 _TEXTS_PASSED_OVER: Final = 20
 """`datasets` chooses its loader by the most frequent suffix among the first 200 files. Fewer texts than this lose."""
+
+_OPENS_FILES: Final = re.compile(r"'(image|video|pdf)'", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -352,3 +356,30 @@ def _changed_terms(header: Mapping[Any, Any], terms: Collection[str | None]) -> 
         return None
     registered = "; ".join(dict.fromkeys(item or "none stated" for item in terms))
     return f"the card states the licence {', '.join(names):.200}, but the registered terms are: {registered}"
+
+
+def check_features(
+    features: Any, label_columns: Collection[str], columnar: Collection[ColumnarFile]
+) -> Iterator[str]:
+    """Yield what is wrong with features, which are a list as in a card, or a mapping as in `dataset_info.json`."""
+    if isinstance(features, list):
+        features = {
+            item["name"]: {key: value for key, value in item.items() if key != "name"} for item in features
+        }
+    for column, kind in features.items():
+        if (names := _class_names(kind)) is not None:
+            if any(list(map(str, file.classes.get(column, names))) != names for file in columnar):
+                yield f"the class names declared for {column!s:.80} do not match those in its table"
+        elif column in label_columns and _OPENS_FILES.search(repr(kind)):
+            yield f"the column {column:.80} is declared as an image column, so `datasets` would open the files that it refers to"
+
+
+def _class_names(kind: Any) -> list[str] | None:
+    for key in ("dtype", "class_label"):
+        kind = kind.get(key, kind) if isinstance(kind, Mapping) else None
+    if not isinstance(kind, Mapping) or "names" not in kind:
+        return None
+    names = kind["names"]
+    return list(
+        map(str, [names[key] for key in sorted(names, key=int)] if isinstance(names, Mapping) else names)
+    )
