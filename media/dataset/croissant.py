@@ -9,11 +9,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
 
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.formats.identification import FORMATS
 
-from .citation import bibtex
 from .layout import IMAGES, METADATA_FILE, PROOF_FILE, ZIP_FILE
 from .table import FILE_NAME
 
@@ -48,6 +48,19 @@ _RECORDS: Final = "default"
 _ARCHIVE: Final = "archive"
 _LAST_DATE_MS: Final = 253_402_300_799_000
 _KEY: Final = re.compile("key [0-9a-f]{64}")
+
+_KEY_DIGITS: Final = 12
+_LATEX: Final = str.maketrans(
+    {
+        **{sign: f"\\{sign}" for sign in "#$%&_"},
+        "\\": r"\textbackslash{}",
+        # BibTeX counts a brace even after a backslash.
+        "{": r"\textbraceleft{}",
+        "}": r"\textbraceright{}",
+        "~": r"\textasciitilde{}",
+        "^": r"\textasciicircum{}",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -350,3 +363,28 @@ def _items(content: object) -> Iterator[tuple[str, Any]]:
         for key, value in found:
             yield key, value
             waiting.append(value)
+
+
+def bibtex(
+    *, batch: bytes, title: str, author: str, year: int, version: int, url: str, prints_url: bool = False
+) -> str:
+    """Return a batch's BibTeX entry, for its page and for `citeAs`.
+
+    The title and the author are plain text, and stay text in LaTeX.
+
+    `prints_url` repeats the link in `howpublished`, because the standard styles do not print the field `url`.
+
+    An audit compares the Croissant file of a fetched folder byte for byte. Any change to the entry therefore
+    needs a new version in `card.WORDINGS`.
+    """
+    fields = {
+        "author": f"{{{author.translate(_LATEX)}}}",
+        "title": f"{{{title.translate(_LATEX)}}}",
+        "year": str(year),
+        "note": f"Data set, version {version}",
+        "url": quote(url, safe=":/?=[]%+#,&", errors="replace"),
+    }
+    if prints_url:
+        fields["howpublished"] = f"\\url{{{fields['url']}}}"
+    body = ",\n".join(f"  {name} = {{{value}}}" for name, value in fields.items())
+    return f"@misc{{facechain-{batch.hex()[:_KEY_DIGITS]},\n{body}\n}}"
