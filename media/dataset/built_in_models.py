@@ -7,11 +7,11 @@ from dataclasses import replace
 from typing import Final
 
 from facechain.media.built_in_generators import built_in_generator
+from facechain.media.dataset.cards.contents import ModelFacts
 from facechain.media.dataset.cards.v2 import CELEBA
 from facechain.media.dataset.cards.v3 import VARIETIES
 
 from .cards import v3
-from .model_facts import ModelFacts
 
 __all__ = ["CELEBA", "PORTRAITS", "VARIETIES", "ModelFacts", "facts_of"]
 

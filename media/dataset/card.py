@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.unicode_versions import NEWEST
-from facechain.media.dataset.cards.contents import CardContents
+from facechain.media.dataset.cards.contents import CardContents, ModelFacts, ModelRecord
 from facechain.media.dataset.cards.v1 import Wording1
 from facechain.media.dataset.cards.v2 import (
     ABOUT_TITLES,
@@ -45,8 +45,6 @@ from .croissant import (
     with_publication,
 )
 from .layout import CARD_FILE, CROISSANT_FILE, METADATA_FILE
-from .model_facts import ModelFacts
-from .model_record import ModelRecord
 from .people import PERSON_ID
 from .registration_file import FolderRegistration
 from .table import read_text

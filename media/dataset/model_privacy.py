@@ -23,8 +23,7 @@ from facechain.media.built_in_generators import (
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import StageFact
-
-    from .model_record import ModelRecord
+    from facechain.media.dataset.cards.contents import ModelRecord
 
 _INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")
 _LOWER_BOUND: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")

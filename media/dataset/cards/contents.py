@@ -1,9 +1,27 @@
-"""Defines the facts about a batch that each wording turns into a card."""
+"""Defines the facts about a batch and its generator that each wording turns into a card."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Protocol
 
-from facechain.media.dataset.model_record import ModelRecord
+
+class ModelRecord(Protocol):
+    """A stage, such as a model's training or a report on it, signed or not.
+
+    A card can thus be written both by a producer, from unsigned records, and by a reader, from a proof.
+    """
+
+    @property
+    def name(self) -> str:
+        """The model's name."""
+
+    @property
+    def artifact(self) -> bytes:
+        """The hash of the model's weights, or zeros."""
+
+    @property
+    def details(self) -> tuple[tuple[str, str], ...]:
+        """The stage's details."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,3 +54,18 @@ class CardContents:
     clustering: ModelRecord | None = None
     filter: ModelRecord | None = None
     """The release filter's stage, if the batch has one."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelFacts:
+    """What a card or a page says about a built-in generator, as plain text."""
+
+    lineage: tuple[str, ...]
+    """The data and the networks that took part in making it."""
+    biases: tuple[str, ...]
+    limits: tuple[str, ...]
+    privacy: str
+    file_bytes: int | None = None
+    """The usual size of one image file."""
+    figures: tuple[tuple[str, str], ...] = ()
+    """What the card measures, each with its result."""

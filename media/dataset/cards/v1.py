@@ -7,8 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from facechain.media.dataset.model_facts import ModelFacts
-
+from .contents import ModelFacts
 from .v2 import PORTRAITS, Wording2
 
 _SKIN: Final = (
