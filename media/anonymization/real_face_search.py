@@ -3,18 +3,24 @@
 They can be in a changed result, in a thumbnail in its metadata, in a result of another format, or in a file that
 is no result. Images are decoded only if the folder has such a file. The photographs of the present run settle
 doubts; without its photograph, a doubtful file is reported.
+
+*Twins* are results of one photograph in two formats. A new result gets the covers of its twins, but a later
+decision changes only the result that it names.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from enum import IntEnum
-from itertools import islice
+from itertools import islice, permutations
+from math import ceil
 from typing import Final
 
 import numpy as np
 
 from facechain.consensus.base.hashing import sha256
-from facechain.media.anonymization.conversion.output_options import without_suffix
+from facechain.media.anonymization.conversion.output_options import scaled_box, without_suffix
+from facechain.media.anonymization.review.apply_decisions import has_middle_in
 from facechain.media.anonymization.review.copy_comparison import (
     CopyComparison,
     Scene,
@@ -24,8 +30,7 @@ from facechain.media.anonymization.review.copy_comparison import (
 )
 from facechain.media.anonymization.review.folder_check import FolderCheck, RealFacesError
 from facechain.media.anonymization.review.review_folder import ReviewFolder
-from facechain.media.anonymization.review.twin_results import MissingCovers, missing_covers
-from facechain.media.faces.alignment import Array
+from facechain.media.faces.alignment import Array, Box
 from facechain.media.files.image_finder import FoundImage
 from facechain.media.formats.identification import JPEG, format_of
 from facechain.media.pixels.embedded_images import embedded_images
@@ -33,9 +38,11 @@ from facechain.media.pixels.frames import decoding, open_checked
 from facechain.media.pixels.limits import ImageRejected
 from facechain.system.errors import FileRejected
 
+from .anonymization_json import ResultEntry
 from .anonymize_review_and_mark import FinishedPhotograph, PhotographJob
 from .match_result_to_original import has_recorded_pixels
 from .output_listings import RecordedFolder
+from .replacement import Action
 from .strip_metadata import BareImage, read_bare
 
 FACES_BACK: Final = "it was changed and now shows real faces or areas that had been hidden"
@@ -48,6 +55,9 @@ MAKE_AGAIN: Final = "delete it, then run the command on its photograph to recrea
 MOVE_OUT: Final = "move it out of the folder"
 DRAFT_SIZE: Final = (256, 256)
 """For its miniature, a JPEG is decoded at no less than this size, which is much faster than in full."""
+
+SAME_COVER: Final = 2 / 3
+"""A rectangle was covered in both twins if this share of it is hidden. No two boxes drawn by hand are equal."""
 
 
 class _Copy(IntEnum):
@@ -250,3 +260,55 @@ def _miniature_of(result: bytes) -> Array | None:
         image.draft("RGB", DRAFT_SIZE)
         return miniature(np.asarray(image.convert("RGB")))
     return None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissingCovers:
+    """The areas that the result `name` shows and `twin` hides, in pixels of the former."""
+
+    name: str
+    twin: str
+    boxes: tuple[Box, ...]
+    is_against_decision: bool
+    """Whether a decision hid one of them in the twin, and it is neither mostly hidden here nor visible by a decision."""
+
+    @property
+    def problem(self) -> str:
+        """A phrase that follows the result's name."""
+        return f"shows areas that {self.twin} hides, at {', '.join(str(list(box)) for box in self.boxes)}"
+
+
+def missing_covers(entries: Mapping[str, ResultEntry]) -> Iterator[MissingCovers]:
+    """Compare the entries whose names differ only in their suffix. The caller checks that they are one photograph."""
+    stems: dict[str, list[str]] = {}
+    for name in sorted(entries):
+        stems.setdefault(without_suffix(name), []).append(name)
+    for names in stems.values():
+        for name, twin in permutations(names, 2):
+            if shown := dict(_shown(entries[name], entries[twin])):
+                yield MissingCovers(
+                    name=name, twin=twin, boxes=tuple(shown), is_against_decision=any(shown.values())
+                )
+
+
+def _shown(entry: ResultEntry, twin: ResultEntry) -> Iterator[tuple[Box, bool]]:
+    """Yield each area that only `twin` hides, and whether that is against a decision."""
+    chosen, rounding = dict(twin.chosen), 2 * ceil(entry.width / twin.width)
+    decided = [box for box in entry.kept + entry.dropped if box not in entry.undecided]
+    for box in twin.hidden:
+        scaled = scaled_box(box, (twin.width, twin.height), (entry.width, entry.height))
+        if box in twin.boxes and chosen.get(box) != Action.REPLACE:
+            if _covered_share(scaled, entry.boxes, rounding) < 1:
+                yield scaled, _covered_share(scaled, entry.hidden, rounding) < SAME_COVER
+        elif not has_middle_in(scaled, entry.hidden):  # the size of a face's box depends on its cover
+            yield scaled, box in chosen and not has_middle_in(scaled, decided)
+
+
+def _covered_share(box: Box, covers: Sequence[Box], slack: int) -> float:
+    """Return the share of `box` that lies in any of `covers`, or within `slack` pixels of one."""
+    columns, rows = np.arange(box[0], box[2]), np.arange(box[1], box[3])
+    is_covered = np.zeros((len(rows), len(columns)), np.bool_)
+    for left, top, right, bottom in covers:
+        across = (left - slack <= columns) & (columns < right + slack)
+        is_covered[(top - slack <= rows) & (rows < bottom + slack)] |= across
+    return float(is_covered.mean()) if is_covered.size else 1
