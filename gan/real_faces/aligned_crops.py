@@ -14,8 +14,7 @@ from PIL import Image
 
 from facechain.gan.base.errors import DatasetError
 from facechain.media.faces.crop_geometry_and_attributes import SIDE
-from facechain.media.faces.detection.crop_alignment_check import fits_framing
-from facechain.media.faces.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
+from facechain.media.faces.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement, fits_framing
 
 from .datasets import IMAGE_SUFFIXES, FaceSet, Pixels, open_dataset, remember_real
 from .decode_image import fit
