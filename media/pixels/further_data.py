@@ -3,18 +3,20 @@
 The pixel hash ignores such data, so it could be a photograph in a file whose pixels are proven to be none. Each
 format's check lists what the file may hold, and reports anything else. Metadata and Content Credentials are allowed,
 and are not examined.
+
+Decoders stop when they have enough pixels, so the rest of a compressed strip or tile of a TIFF could be any data.
+Source: TIFF 6.0, sections 9 and 13, and its technical note on Deflate.
 """
 
 import struct
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError
 from facechain.media.formats.chunks import png_chunks, webp_chunk, webp_chunks, webp_file
 from facechain.media.formats.identification import BMP, PNG, TIFF, WEBP, format_of
-from facechain.media.formats.tiff_compression import USED_BYTES
 from facechain.media.metadata.tiff import SUBDIRECTORIES, TYPE_BYTES, Directory, Tiff, TiffField
 
 from .frames import read_frames
@@ -59,6 +61,8 @@ _TIFF_PIECE_END_BYTES: Final = 4
 _TIFF_PIECES_BYTES_MAX: Final = 2**20
 """Limit of the strips or tiles that are measured. A portrait in one tile of 512x512 pixels stays below it."""
 _PALETTE_BYTES_MAX: Final = 1_024
+
+_CLEAR, _END, _FIRST_CODE, _BITS_MAX = 256, 257, 258, 12
 
 
 def find_further_data(data: bytes) -> str | None:
@@ -186,3 +190,44 @@ def _directory_bytes(directory: Directory) -> int:
 
 def _after_end(count: int) -> str:
     return f"{counted(count, 'byte')} after the image's end"
+
+
+def _used_by_lzw(data: bytes, size_bytes: int) -> int:
+    """Follow the codes, with only the length of what each stands for."""
+    lengths, previous, made, at = [1] * _FIRST_CODE, 0, 0, 0
+    while made < size_bytes and at < 8 * len(data):
+        bits = min((len(lengths) + 1).bit_length(), _BITS_MAX)  # TIFF widens the codes one code early
+        window = int.from_bytes(data[at // 8 : at // 8 + 3].ljust(3, b"\0"), "big")
+        code, at = window >> (24 - at % 8 - bits) & (2**bits - 1), at + bits
+        if code == _CLEAR:
+            lengths, previous = [1] * _FIRST_CODE, 0
+            continue
+        if previous:
+            lengths.append(previous + 1)
+        if code == _END or code >= len(lengths):
+            break
+        previous = lengths[code]
+        made += previous
+    return -(-at // 8)
+
+
+def _used_by_deflate(data: bytes, size_bytes: int) -> int:
+    inflating = zlib.decompressobj()
+    inflating.decompress(data, size_bytes + 1)
+    return len(data) - len(inflating.unused_data if inflating.eof else inflating.unconsumed_tail)
+
+
+def _used_by_packbits(data: bytes, size_bytes: int) -> int:
+    made = at = 0
+    while made < size_bytes and at < len(data) and (head := data[at]) != 0x80:
+        made, at = (made + head + 1, at + head + 2) if head < 0x80 else (made + 257 - head, at + 2)
+    return at
+
+
+USED_BYTES: Final[Mapping[int, Callable[[bytes, int], int]]] = {
+    5: _used_by_lzw,
+    8: _used_by_deflate,
+    32_773: _used_by_packbits,
+    32_946: _used_by_deflate,
+}
+"""For each compression, a function that returns how many bytes of a strip give its `size_bytes` bytes of pixels."""
