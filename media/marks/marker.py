@@ -52,7 +52,6 @@ from .manifest_builder import (
     describe_registration,
 )
 from .manifest_parser import ACTIONS, REGISTRATION, maps_in
-from .marked_by_us_interface import KnownComposites, OwnImages
 from .marker_types import MarkedImageData as MarkedImageData  # noqa: PLC0414 - exported
 from .marker_types import MarkOptions as MarkOptions  # noqa: PLC0414 - same
 from .origin_label import read_origin_label
@@ -62,6 +61,8 @@ from .signing import Signer
 from .source_images import (
     NO_SOURCES,
     SOURCE_WATERMARKS,
+    KnownComposites,
+    OwnImages,
     SourceImages,
     identify_sources,
     inherited_watermarks,

@@ -2,23 +2,45 @@
 
 The new manifest names each such source. A watermark of the same provider is replaced by the new one, and another
 provider's stays beside it. If a source is only partly AI-generated, so is the new image.
+
+Through `OwnImages`, marking code asks whether the same provider marked an image before.
 """
 
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol, runtime_checkable
 
 from facechain.media.pixels.pixel_hashing import Pixels
 from facechain.media.watermark.reading import COPY_SIDES, DecodedWatermark, read, read_in_file
 from facechain.media.watermark.several_watermarks import read_all
 
 from .manifest_parser import read_registrations
-from .marked_by_us_interface import KnownComposites, OwnImages
 
 SOURCE_WATERMARKS: Final = "source_watermarks"
 """The JSON key, in facechain's entry of a C2PA manifest, for the sources' watermark codes, separated by spaces."""
+
+
+class OwnImages(Protocol):
+    """Recognises the images that one provider of AI images has marked. When in doubt, the methods return False."""
+
+    def has_watermark(self, code: bytes) -> bool:
+        """Return whether the provider issued this 8-byte watermark code, so that a new watermark may replace it."""
+
+    def has_file(self, file_hash: bytes) -> bool:
+        """Return whether the provider has registered, or is about to register, the file with this SHA-256."""
+
+
+@runtime_checkable
+class KnownComposites(OwnImages, Protocol):
+    """An `OwnImages` that also knows which watermarked images are only partly AI-generated."""
+
+    def is_composite(self, code: bytes) -> bool | None:
+        """Return whether the image with this watermark code is a composite; None if that cannot be found out."""
+
+    def record_composite(self, code: bytes) -> None:
+        """Remember that the provider has given this watermark code to a composite."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
