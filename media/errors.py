@@ -64,3 +64,15 @@ class TargetExistsError(MarkError):
     """An output file or folder is already in use, and will not be overwritten."""
 
     exit_code = ExitCode.REFUSED
+
+
+def anonymized_image_error(reason: str) -> MarkError:
+    """Return the error for an attempt to mark an anonymised photograph as a generated image.
+
+    Registering a generated image publishes its perceptual hash. An anonymised photograph has nearly the same hash
+    as its original, so publishing the hash would link the two.
+    """
+    return MarkError(
+        f"{reason}, and this mark would allow it to be published as AI-generated",
+        advice="to mark photographs with replaced faces, run `facechain anonymize --mark` on the originals",
+    )

@@ -17,7 +17,7 @@ from typing import Final
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.disclosure import Disclosure, read_disclosures
-from facechain.media.errors import CropsRefusedError, UnfilteredRefusedError
+from facechain.media.errors import CropsRefusedError, UnfilteredRefusedError, anonymized_image_error
 from facechain.media.files.file_origin import (
     ANONYMIZATION_FILE,
     SHEET,
@@ -54,7 +54,6 @@ from facechain.system.files.synced import make_folders, make_private_folder
 
 from .marker import Marker
 from .origin_label import OriginLabel, read_origin_label
-from .refuse_anonymized_images import anonymized_image_error
 
 MARKED: Final = "marked"
 FOUND: Final = "found"

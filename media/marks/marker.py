@@ -16,7 +16,7 @@ from PIL.Image import Image
 
 from facechain.consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES
 from facechain.consensus.base.hashing import sha256
-from facechain.media.errors import MarkError, WatermarkImpossibleError
+from facechain.media.errors import MarkError, WatermarkImpossibleError, anonymized_image_error
 from facechain.media.formats.identification import (
     AVIF,
     GIF,
@@ -56,7 +56,6 @@ from .marker_types import MarkedImageData as MarkedImageData  # noqa: PLC0414 - 
 from .marker_types import MarkOptions as MarkOptions  # noqa: PLC0414 - same
 from .origin_label import read_origin_label
 from .prompt_removal import PromptRemoval
-from .refuse_anonymized_images import anonymized_image_error
 from .signing import Signer
 from .source_images import (
     NO_SOURCES,
