@@ -1,17 +1,20 @@
 """Encodes an in-memory image (a PIL image or an array) as a new file, optionally with a watermark.
 
 Of the image's metadata, only the colour profile is kept.
+
+The arrays and tensors that image pipelines return are converted without importing their libraries.
 """
 
 from dataclasses import dataclass, replace
 from types import MappingProxyType
-from typing import Final, Self
+from typing import Any, Final, Self
 
+import numpy as np
+from numpy.typing import NDArray
 from PIL import Image
 
 from facechain.media.errors import MarkError
 from facechain.media.formats.identification import JPEG, PNG, WEBP, Format
-from facechain.media.pixels.array_images import image_of
 from facechain.media.pixels.frames import open_checked
 from facechain.media.pixels.limits import check_size
 from facechain.media.reencoding.edit_helpers import encoded
@@ -27,6 +30,8 @@ DEFAULT_QUALITIES: Final = MappingProxyType({JPEG: 75, WEBP: 80})
 QUALITIES: Final = range(1, 101)
 RAISED_QUALITIES: Final = (50, 75, 90)
 """The encoder qualities to try in turn if the watermark does not survive a lower one."""
+
+_CHANNELS: Final = (1, 3, 4)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,7 +75,7 @@ class Encoding:
 def plain_image(given: object) -> Image.Image:
     """Convert a PIL image, an array or a tensor to a new RGB image, or to RGBA if it has transparent pixels.
 
-    `media.pixels.array_images.image_of` lists the accepted shapes and types.
+    `image_of` lists the accepted shapes and types.
 
     Raises:
         MarkError: the input is of another type, or has more than 8 bits per sample.
@@ -130,3 +135,72 @@ def write_new_file(
                 raise
         encoding = replace(encoding, quality=higher.pop(0))
         notes = (f"It was encoded at quality {encoding.quality} to preserve the watermark.",)
+
+
+def image_of(given: object) -> Image.Image:
+    """Return the one image in a PIL image, an array or a tensor, or in a batch or list of one.
+
+    An array has the shape (height, width), or 1, 3 or 4 channels as its first or last axis. It holds uint8, or
+    floats from 0 to 1. A PyTorch tensor may be on any device, and of any float type such as bfloat16.
+
+    Raises:
+        MarkError: the input is of another type, shape or range, or holds several images.
+    """
+    if isinstance(given, list | tuple) and given:
+        _check_single(len(given))
+        given = given[0]
+    if isinstance(given, Image.Image):
+        return given
+    samples = _channels_last(_to_numpy(given))
+    if samples.dtype.kind == "f":
+        low, high = float(samples.min()), float(samples.max())
+        if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
+            raise MarkError(
+                f"the array's values are out of range ({low:g} to {high:g})",
+                advice="scale them to the range 0 to 1",
+            )
+        samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
+    if samples.dtype != np.uint8:
+        raise MarkError(f"the array's type {samples.dtype} is not supported", advice="use uint8 or floats")
+    return Image.fromarray(np.ascontiguousarray(samples))
+
+
+def _to_numpy(given: Any) -> NDArray[Any]:
+    if not hasattr(given, "__array__"):
+        raise MarkError(
+            f"a value of type {type(given).__name__} cannot be marked",
+            advice="pass a PIL image, an array or the bytes of an image file",
+        )
+    try:
+        if hasattr(given, "detach"):  # PyTorch
+            given = given.detach().cpu()
+            given = given.float() if given.is_floating_point() else given
+        samples = np.asarray(given)
+    except (TypeError, RuntimeError) as error:
+        raise MarkError(f"cannot read the array: {error}") from error
+    return samples.astype(np.float32) if samples.dtype.name == "bfloat16" else samples
+
+
+def _channels_last(samples: NDArray[Any]) -> NDArray[Any]:
+    """Return the samples of one image in the shape (height, width) or (height, width, 3 or 4)."""
+    shape = samples.shape
+    if samples.ndim == 4 and samples.size:
+        _check_single(len(samples))
+        samples = samples[0]
+    if samples.ndim == 3 and samples.shape[2] not in _CHANNELS and samples.shape[0] in _CHANNELS:
+        samples = samples.transpose(1, 2, 0)
+    if samples.ndim == 3 and samples.shape[2] == 1:
+        samples = samples[..., 0]
+    if not samples.size or not (samples.ndim == 2 or (samples.ndim == 3 and samples.shape[2] in _CHANNELS)):
+        raise MarkError(
+            f"the array is not a single image: its shape is {shape}, not (height, width, channels) or "
+            "(channels, height, width)"
+        )
+    return samples
+
+
+def _check_single(count: int) -> None:
+    if count != 1:
+        raise MarkError(
+            f"the input is a batch of {count} images, not a single image", advice="mark each image separately"
+        )
