@@ -1,6 +1,8 @@
 """Embeds the watermark by the first method, so that faces registered with it can be reproduced exactly.
 
 New images are watermarked by `embedding`. Both methods write the same pattern, with different strengths.
+
+A watermark shows most in flat regions, such as skies, fills and the paper between lines.
 """
 
 import math
@@ -13,7 +15,6 @@ from numpy.typing import NDArray
 from PIL import Image, ImageChops
 
 from .error_correction import encode, nearest_words, word_of
-from .flat_regions import flatness_of
 from .high_pass import FLAT, LumaPlane, fold, jpeg_working_copy, normalized_detail, working_copy
 from .reading import local_amplitudes, pilot_correlation
 from .wave_pattern import SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
@@ -97,6 +98,16 @@ it.
 """
 
 Numbers = NDArray[np.float32]
+
+FLAT_UP_TO: Final = 0.3
+TEXTURED_FROM: Final = 1.2
+"""A region is textured if its pixels differ from their neighbours by this much on average, on a scale of 0 to 255.
+
+For comparison, rounding a smooth image to 8 bits causes a difference of 0.25.
+"""
+
+REACH: Final = 3
+"""Flat regions are dilated by this many pixels, so that they extend up to the line or edge that bounds them."""
 
 
 def embed_v1(image: Image.Image, code: bytes) -> Image.Image:
@@ -278,3 +289,25 @@ def _change(mark: LumaPlane, size: tuple[int, int]) -> Image.Image:
     """Resize the watermark pattern to `size`, as a grey image in which 128 means no change."""
     around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
     return around_grey.resize(size, Image.Resampling.BICUBIC)
+
+
+def flatness_of(light: LumaPlane) -> LumaPlane:
+    """Return an array that is 1 in the flat regions of a grey image, and falls to 0 in its textured regions."""
+    roughness = _mean_around(np.abs(light - _mean_around(light)))
+    least = _around(roughness, REACH, np.minimum)
+    flatness = ((TEXTURED_FROM - least) / (TEXTURED_FROM - FLAT_UP_TO)).clip(0, 1)
+    return _mean_around(flatness)
+
+
+def _mean_around(values: LumaPlane) -> LumaPlane:
+    return _around(values, 1, np.add) / np.float32(9)
+
+
+def _around(values: LumaPlane, radius: int, combine: np.ufunc) -> LumaPlane:
+    """Reduce the square neighbourhood of each pixel with `combine`, for example to its sum or minimum."""
+    height, width = values.shape
+    padded = np.pad(values, radius, mode="edge")
+    shifts = range(2 * radius + 1)
+    rows = combine.reduce([padded[shift : shift + height] for shift in shifts])
+    combined: LumaPlane = combine.reduce([rows[:, shift : shift + width] for shift in shifts])
+    return combined
