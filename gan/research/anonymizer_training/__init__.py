@@ -9,6 +9,6 @@
 - The *enlarger* fits that face into its surroundings and triples its resolution. It is trained with a
   perceptual loss and a discriminator.
 
-`latent_prior` then learns which latent vectors real faces have, and `latent_spread` how far new faces may
-vary. `export` turns the result into a model folder.
+`latent_prior` then learns which latent vectors real faces have, and how far new faces may vary.
+`export` turns the result into a model folder.
 """

@@ -20,8 +20,7 @@ from facechain.media.faces.crop_geometry_and_attributes import BINARY, VALUES
 from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
 from facechain.system.files.atomic_write import write_file
 
-from .latent_prior import CodePrior, fitting_steps
-from .latent_spread import LatentSpread
+from .latent_prior import CodePrior, LatentSpread, fitting_steps
 from .networks import CONDITIONS, Probe
 from .training import Training
 from .training_data import Examples

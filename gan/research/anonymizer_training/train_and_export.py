@@ -63,7 +63,7 @@ def train_anonymizer(
 
     With `perceptual`, the last stage has a second discriminator, on the features of an ImageNet network, and
     compares reconstructions with real faces in dlib's face recogniser. A step then takes about twice as long,
-    and the faces become clean much sooner. The recogniser also decides how new faces vary (`latent_spread`).
+    and the faces become clean much sooner. The recogniser also decides how new faces vary (`LatentSpread`).
 
     `auto_resume` continues the run in `out` if there is one, and otherwise starts it.
 

@@ -2,8 +2,12 @@
 
 import torch
 
-from facechain.gan.research.anonymizer_training.latent_prior import CodePrior
-from facechain.gan.research.anonymizer_training.latent_spread import GAIN_MAX, LatentSpread, direction_gains
+from facechain.gan.research.anonymizer_training.latent_prior import (
+    GAIN_MAX,
+    CodePrior,
+    LatentSpread,
+    direction_gains,
+)
 from facechain.gan.research.anonymizer_training.networks import CONDITIONS
 from facechain.media.anonymization.model_v2 import CODE
 
