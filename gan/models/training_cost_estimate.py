@@ -8,7 +8,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.flop_counter import flop_registry
 
 from .config import Family, LossKind, TrainingConfig
-from .efficientnet_features import PooledFeatures
+from .efficientnet import PooledFeatures
 from .face_embedding import FaceEmbedding
 from .losses import gradient_penalty
 from .networks import make_discriminator, make_generator, parameter_count

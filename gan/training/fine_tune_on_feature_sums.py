@@ -18,7 +18,7 @@ from typing import Final
 import torch
 from torch import Tensor, nn
 
-from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.efficientnet import PooledFeatures
 from facechain.gan.real_faces.datasets import HALF_RANGE
 
 from .frechet_loss import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, RealMoments

@@ -18,7 +18,7 @@ from facechain.gan.base.device import Device
 from facechain.gan.base.errors import DatasetError
 from facechain.gan.models.checkpoints import state_tensors
 from facechain.gan.models.config import TrainingConfig
-from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.efficientnet import PooledFeatures
 from facechain.gan.models.face_embedding import FaceEmbedding
 from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 

@@ -15,7 +15,7 @@ from facechain.gan.base.errors import CheckpointError
 from facechain.gan.base.plots import loss_curves
 from facechain.gan.models import resnet_weights, vision_transformer
 from facechain.gan.models.checkpoints import LoadedGenerator, load_generator
-from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.efficientnet import PooledFeatures
 from facechain.gan.models.face_embedding import FaceEmbedding
 from facechain.gan.models.presets import TINY
 from facechain.gan.training import fine_tune_on_feature_sums, moment_matching, train_generator

@@ -7,8 +7,7 @@ from facechain.gan.base.errors import ConfigError, DatasetError
 from facechain.gan.measuring.metrics.frechet import frechet_distance
 from facechain.gan.models.checkpoints import load_state, save_state
 from facechain.gan.models.config import LossConfig, LossKind, PrivacyConfig, PrivacyUnit
-from facechain.gan.models.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
-from facechain.gan.models.efficientnet_features import PooledFeatures
+from facechain.gan.models.efficientnet import IMAGENET_MEAN, IMAGENET_STD, PooledFeatures, open_efficientnet
 from facechain.gan.models.presets import TINY
 from facechain.gan.training.frechet_loss import GaussianTransport, GeneratedMoments, RealMoments
 from facechain.gan.training.moment_matching import MatchingTrainer
