@@ -21,8 +21,7 @@ from facechain.gan.base.errors import ConfigError, MissingPackageError
 from facechain.gan.models import face_embedding
 from facechain.gan.models.efficientnet import IMAGENET_MEAN, IMAGENET_STD
 from facechain.gan.models.published_weights import cached_weights_path
-from facechain.gan.models.resnet_weights import SHA256 as RESNET_SHA256
-from facechain.gan.models.resnet_weights import open_resnet_weights
+from facechain.gan.models.resnet_weights import WEIGHTS as RESNET_WEIGHTS
 from facechain.gan.real_faces.datasets import Pixels
 from facechain.system.install_advice import install_advice
 
@@ -197,20 +196,20 @@ class ResNet18:
     No training preset uses this network, so it is an independent judge of a generator.
 
     Raises:
-        ExplainedError: see `open_resnet_weights`.
+        ExplainedError: see `PublishedWeights.load`.
     """
 
     name = RESNET18
     canonical = False
     resizer = f"pillow-bicubic-{INPUT_SIDE}"
-    weights_sha256 = RESNET_SHA256
+    weights_sha256 = RESNET_WEIGHTS.sha256
 
     def __init__(self, weights: Path | None, device: torch.device = CPU) -> None:
         from torchvision.models import resnet18
         from torchvision.transforms import Normalize
 
         network = resnet18()
-        network.load_state_dict(open_resnet_weights(weights))
+        network.load_state_dict(RESNET_WEIGHTS.load(weights))
         network.fc = torch.nn.Identity()
         self._module = torch.nn.Sequential(Normalize(IMAGENET_MEAN, IMAGENET_STD), network)
         self._module.eval().to(device).to(memory_format=torch.channels_last)

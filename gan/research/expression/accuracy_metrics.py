@@ -11,11 +11,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.base.errors import DatasetError
-from facechain.gan.measuring.metrics import results_and_intervals
+from facechain.gan.measuring.metrics.results_and_intervals import wilson
 from facechain.gan.models.expression.classes import CLASSES
 from facechain.gan.models.expression.inference import Probabilities
 
-Z_95: Final = results_and_intervals.NORMAL_QUANTILE
 BOOTSTRAP_DRAWS: Final = 1000
 CALIBRATION_BINS: Final = 15
 
@@ -96,11 +95,6 @@ def only_answer(confusion: Confusion) -> str | None:
     """Return the class that is predicted for every image, or None if the predictions differ or are all correct."""
     answers = np.flatnonzero(confusion.sum(0))
     return CLASSES[answers[0]] if len(answers) == 1 and confusion.trace() < confusion.sum() else None
-
-
-def wilson(right: int, total: int, *, z: float = Z_95) -> Interval:
-    """Return the Wilson confidence interval of the proportion `right / total`, by default at 95%."""
-    return results_and_intervals.wilson(right, total, z=z)
 
 
 def _ratios(confusion: Confusion) -> tuple[NDArray[np.float64], NDArray[np.float64], NDArray[np.float64]]:

@@ -10,10 +10,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.base.errors import DatasetError
+from facechain.gan.measuring.metrics.results_and_intervals import NORMAL_QUANTILE, wilson
 from facechain.gan.models.expression.classes import CLASSES
 from facechain.gan.models.expression.inference import Probabilities
 
-from .accuracy_metrics import Z_95, Interval, wilson
+from .accuracy_metrics import Interval
 
 NOTE: Final = (
     "predicted by a classifier of photographs; these faces have no true expression, so no accuracy exists"
@@ -77,5 +78,5 @@ def _mean(values: NDArray[np.float32]) -> tuple[float, Interval]:
     mean = float(values.mean(dtype=np.float64))
     if len(values) < 2:
         return mean, (0.0, 1.0)
-    half = Z_95 * float(values.std(ddof=1, dtype=np.float64)) / len(values) ** 0.5
+    half = NORMAL_QUANTILE * float(values.std(ddof=1, dtype=np.float64)) / len(values) ** 0.5
     return mean, (max(0.0, mean - half), min(1.0, mean + half))

@@ -25,7 +25,7 @@ from facechain.gan.models.expression.checkpoints import LoadedClassifier
 from facechain.gan.models.expression.config import ExpressionConfig, Optimizer, from_json, to_json
 from facechain.gan.models.expression.dataset import UNLABELLED, LabelledFaces
 from facechain.gan.models.expression.network import ExpressionClassifier, ResNetTrunk
-from facechain.gan.models.resnet_weights import open_resnet_weights
+from facechain.gan.models.resnet_weights import WEIGHTS as RESNET_WEIGHTS
 from facechain.gan.training.batch_order import batch_indices
 
 BETA2 = 0.99
@@ -76,7 +76,7 @@ class ExpressionTrainer:
         """
         trunk = self.network.trunk[0]
         if isinstance(trunk, ResNetTrunk):
-            trunk.take(open_resnet_weights(weights))
+            trunk.take(RESNET_WEIGHTS.load(weights))
             self.average.module.load_state_dict(self.network.state_dict())
 
     def start_from(self, parent: LoadedClassifier) -> None:

@@ -9,6 +9,7 @@ import pytest
 from facechain.gan.base.errors import CheckpointError
 from facechain.gan.measuring.metrics import dinov2
 from facechain.gan.models import resnet_weights, vision_transformer
+from facechain.gan.models.published_weights import FILE
 
 
 @pytest.fixture(autouse=True)
@@ -41,7 +42,7 @@ def test_a_download_is_not_retried(download, caplog):
 
 def test_cached_weights_need_no_connection(tmp_path):
     folder = tmp_path / f"models--{resnet_weights.REPOSITORY.replace('/', '--')}"
-    file = folder / "snapshots" / resnet_weights.REVISION / resnet_weights.FILE
+    file = folder / "snapshots" / resnet_weights.WEIGHTS.revision / FILE
     file.parent.mkdir(parents=True)
     file.touch()
     assert resnet_weights.WEIGHTS.download() == file

@@ -4,8 +4,9 @@ from numpy.typing import NDArray
 from sklearn.metrics import confusion_matrix, f1_score, precision_score, recall_score
 
 from facechain.gan.base.errors import DatasetError
+from facechain.gan.measuring.metrics.results_and_intervals import wilson
 from facechain.gan.models.expression.classes import CLASSES
-from facechain.gan.research.expression.accuracy_metrics import score, wilson
+from facechain.gan.research.expression.accuracy_metrics import score
 from facechain.gan.research.expression.distribution import distribution
 
 Table = NDArray[np.float32]

@@ -16,7 +16,7 @@ from facechain.gan.models.expression.checkpoints import load_classifier
 from facechain.gan.models.expression.config import FER_RESNET
 from facechain.gan.models.expression.inference import views
 from facechain.gan.models.expression.network import ExpressionClassifier, ResNetTrunk
-from facechain.gan.models.resnet_weights import SHA256, open_resnet_weights
+from facechain.gan.models.resnet_weights import WEIGHTS
 from facechain.gan.research.expression.training_run import ExpressionRun
 
 SMALL = replace(
@@ -34,7 +34,7 @@ SMALL = replace(
 def test_the_trunk_sees_a_grey_image_as_resnet_sees_it_in_colour(resnet_file):
     whole, trunk = resnet18().eval(), ResNetTrunk(3).eval()
     whole.load_state_dict(load_file(resnet_file))
-    trunk.take(open_resnet_weights(None))
+    trunk.take(WEIGHTS.load(None))
     grey = torch.randn(2, 1, 48, 48, generator=torch.Generator().manual_seed(0))
     expected = torch.nn.Sequential(*list(whole.children())[:7])(grey.expand(-1, 3, -1, -1))
     torch.testing.assert_close(trunk(grey), expected, atol=1e-3, rtol=1e-3)
@@ -79,17 +79,17 @@ def test_other_weights_are_refused(expression_data, expression_run, tmp_path, ca
         other,
     ]
     assert run(["expression", "train", *map(str, words)]) == ExitCode.USAGE
-    assert SHA256 in capsys.readouterr().err
+    assert WEIGHTS.sha256 in capsys.readouterr().err
 
 
 def test_without_a_download_the_message_names_the_other_way(monkeypatch, tmp_path):
     monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_OFFLINE", True)
     monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path))
     with pytest.raises(CheckpointError, match=r"cannot download.*--resnet-weights"):
-        open_resnet_weights(None)
+        WEIGHTS.load(None)
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
     with pytest.raises(MissingPackageError, match=r"--resnet-weights.*'pretrained' extra"):
-        open_resnet_weights(None)
+        WEIGHTS.load(None)
 
 
 @pytest.mark.parametrize("side", [44, 65, 96])
