@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from torch.nn import functional
 
 from facechain.gan.base.device import CPU, full_precision
-from facechain.gan.models.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
+from facechain.gan.models.efficientnet import normalized, open_efficientnet
 from facechain.gan.real_faces.datasets import Pixels
 
 METRIC = "fd_efficientnet_lite0"
@@ -58,8 +58,6 @@ def extract_features(
     extractor: Extractor, images: Pixels, *, on_images: Callable[[int], object] = lambda _: None
 ) -> Floats:
     """Return a vector of 1280 features for each of the (N, H, W, 3) uint8 images."""
-    mean = torch.tensor(IMAGENET_MEAN, device=extractor.device).view(1, 3, 1, 1)
-    std = torch.tensor(IMAGENET_STD, device=extractor.device).view(1, 3, 1, 1)
     batches: list[Floats] = []
     for part in batches_on(extractor.device, images, cpu_batch=BATCH):
         batch = part.float() / 255
@@ -67,7 +65,7 @@ def extract_features(
             batch, size=(INPUT_SIDE, INPUT_SIDE), mode="bicubic", antialias=True, align_corners=False
         )
         with full_precision(extractor.device):
-            features = extractor.module.extract_features((resized.clamp(0, 1) - mean) / std)  # type: ignore[operator]
+            features = extractor.module.extract_features(normalized(resized.clamp(0, 1)))  # type: ignore[operator]
         batches.append(features.mean(dim=(2, 3)).cpu().double().numpy())
         on_images(len(batch))
     return np.concatenate(batches)

@@ -79,9 +79,7 @@ def slices(count: int, step: int = TILE_ROWS, *, start: int = 0) -> Iterator[sli
     return (slice(first, min(first + step, count)) for first in range(start, count, step))
 
 
-def nearest(
-    probes: Embeddings, gallery: Embeddings, on_rows: OnRows = lambda _: None
-) -> tuple[Floats, Numbers]:
+def nearest(probes: Embeddings, gallery: Embeddings) -> tuple[Floats, Numbers]:
     """Return each probe's highest similarity to a face of another person in `gallery`, and that face's row."""
     best, found = np.full(len(probes), -np.inf, np.float32), np.zeros(len(probes), np.int64)
     for rows in slices(len(probes)):
@@ -91,7 +89,6 @@ def nearest(
             highest = scores[np.arange(len(scores)), places]
             found[rows] = np.where(highest > best[rows], places + columns.start, found[rows])
             best[rows] = np.maximum(best[rows], highest)
-        on_rows(rows.stop)
     return best, found
 
 
