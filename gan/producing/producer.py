@@ -5,7 +5,7 @@
 
 The release filter is opened in a step of its own, because that can take minutes and reports its progress.
 
-A batch that must be refused is refused here, before it is made, whether or not it is to be submitted.
+`check_source` and `check_default_data` refuse a batch before it is made, whether or not it is to be submitted.
 """
 
 import os

@@ -3,10 +3,8 @@
 Images with identical pixels are detected under any file name. Images with merely similar pixels are detected
 only if their file names are equal, because comparing all pairs of a large set takes longer than decoding it.
 
-Re-saved and mirrored copies ("twins") are found under any name, so that they stay on one side of a data set's
-split.
-
-A held-out image with a twin in training would flatter every measurement. The images are compared by small grey
+A separate search finds re-saved and mirrored copies ("twins"), so that they stay on one side of a data set's split.
+A held-out image with a twin in training would flatter every measurement. Twins are compared by small grey
 sketches of their files, so the result does not depend on the resolution or the framing in which they are read.
 """
 
