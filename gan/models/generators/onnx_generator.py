@@ -35,7 +35,7 @@ from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 from facechain.gan.real_faces.identities import PeopleRule
 from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
 from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_has_cuda, runtime_version
-from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.codes import DIMENSION, portrait_codes
 from facechain.media.portraits.options import PortraitOptions
 from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, OUTAGE_ADVICE, is_cuda_failure, is_gpu_expected
@@ -241,7 +241,7 @@ def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator
         ) from error
     dimension, about = _latent_dimension(network, path), _about(network)
     is_portraits = about.get("format") == portrait_code.FORMAT
-    if is_portraits and dimension != portrait_code.DIMENSION:
+    if is_portraits and dimension != DIMENSION:
         raise CheckpointError(f"{path} is not a portrait generator: its input has {dimension} values")
     if "format" in about and not is_portraits:
         raise CheckpointError(
