@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Final
 
 from facechain.media.built_in_generators import built_in_generator
-from facechain.media.dataset.cards.contents import ModelFacts
 from facechain.media.dataset.cards.v2 import CELEBA
 from facechain.media.dataset.cards.v3 import VARIETIES
 
+from .card_contents import ModelFacts
 from .cards import v3
 
 __all__ = ["CELEBA", "PORTRAITS", "VARIETIES", "ModelFacts", "facts_of"]

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.unicode_versions import NEWEST
-from facechain.media.dataset.cards.contents import CardContents, ModelFacts, ModelRecord
 from facechain.media.dataset.cards.v1 import Wording1
 from facechain.media.dataset.cards.v2 import (
     ABOUT_TITLES,
@@ -36,6 +35,7 @@ from facechain.media.dataset.cards.v4 import Wording4
 from facechain.media.portraits.options import ATTRIBUTES
 from facechain.system.files.atomic_write import write_file
 
+from .card_contents import CardContents, ModelFacts, ModelRecord
 from .croissant import (
     Description,
     Published,

@@ -18,8 +18,7 @@ from .layout import IMAGES, METADATA_FILE, PROOF_FILE, ZIP_FILE
 from .table import FILE_NAME
 
 if TYPE_CHECKING:
-    from facechain.media.dataset.cards.contents import ModelFacts
-
+    from .card_contents import ModelFacts
     from .table_summary import TableSummary
 
 FILE_BYTES_MAX: Final = 2**23

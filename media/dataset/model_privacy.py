@@ -23,7 +23,8 @@ from facechain.media.built_in_generators import (
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.extract_provenance import StageFact
-    from facechain.media.dataset.cards.contents import ModelRecord
+
+    from .card_contents import ModelRecord
 
 _INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")
 _LOWER_BOUND: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")

@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from .contents import ModelFacts
+from facechain.media.dataset.card_contents import ModelFacts
+
 from .v2 import PORTRAITS, Wording2
 
 _SKIN: Final = (

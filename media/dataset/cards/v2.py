@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, ClassVar, Final
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.unicode_versions import NEWEST, is_digit, is_printable
+from facechain.media.dataset.card_contents import ModelFacts
 from facechain.media.dataset.croissant import Description
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
@@ -21,13 +22,10 @@ from facechain.media.marks.generator_model import VERSION_DETAIL, model_label
 from facechain.media.portraits.options import ATTRIBUTES
 from facechain.media.portraits.recipe import PORTRAITS_SHA256
 
-from .contents import ModelFacts
-
 if TYPE_CHECKING:
+    from facechain.media.dataset.card_contents import CardContents, ModelRecord
     from facechain.media.dataset.registration_file import FolderRegistration
     from facechain.media.dataset.table_summary import TableSummary
-
-    from .contents import CardContents, ModelRecord
 
 NO_LICENSE: Final = "Not stated. Ask the author before you use the images."
 """Croissant requires a licence. This stands in for it if a batch has no terms."""

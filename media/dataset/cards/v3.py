@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, FROM_PORTRAITS_TERMS, trained_from
 from facechain.consensus.base.unicode_versions import is_control
+from facechain.media.dataset.card_contents import ModelFacts
 from facechain.media.dataset.model_privacy import privacy_rows
 from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
 
 from . import v2
-from .contents import ModelFacts
 
 if TYPE_CHECKING:
-    from .contents import CardContents, ModelRecord
+    from facechain.media.dataset.card_contents import CardContents, ModelRecord
 
 INSTALL_STEPS: Final = (
     "Ask the data set's author or the node's operator for facechain's wheel or source folder. Generating images again "

@@ -16,9 +16,8 @@ from facechain.media.files.generator_verdict import is_trained_here
 from .v3 import Wording3
 
 if TYPE_CHECKING:
+    from facechain.media.dataset.card_contents import CardContents
     from facechain.media.dataset.croissant import Description
-
-    from .contents import CardContents
 
 INSTALL_STEPS: Final = (
     "Ask the data set's author or the node's operator for facechain's wheel or source folder, and install it in a "
