@@ -9,6 +9,7 @@ import onnx
 from onnx import TensorProto, helper, numpy_helper
 
 from facechain.gan.models import portrait_code
+from facechain.media.portraits.codes import DIMENSION
 
 BLOCKS = 8
 
@@ -66,5 +67,5 @@ def write_portraits(path: Path, *, side: int = 32) -> Path:
         path,
         lambda model: helper.set_model_props(model, {"facechain": about}),
         side=side,
-        dimension=portrait_code.DIMENSION,
+        dimension=DIMENSION,
     )
