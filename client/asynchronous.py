@@ -29,9 +29,8 @@ from facechain.client.auditing.trust.trust_store import TrustStore, read_network
 from facechain.client.base.api_tokens import client_for
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.default_node import address_and_data_dir, is_read_only_default
-from facechain.client.base.errors import CheckFailedError, UsageError
+from facechain.client.base.errors import CheckFailedError, UsageError, reading_input
 from facechain.client.base.events import follow
-from facechain.client.base.file_errors import reading_input
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.outbox.store import Outbox

@@ -23,8 +23,8 @@ from facechain.client.base.errors import (
     NotFoundError,
     RefusedError,
     UsageError,
+    reading_input,
 )
-from facechain.client.base.file_errors import reading_input
 from facechain.client.base.responses import Fields
 from facechain.client.submitting.batch_parts import all_parts, registered_parts
 from facechain.client.submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts

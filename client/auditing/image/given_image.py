@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, cast
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import ClientError, UsageError
-from facechain.client.base.file_errors import reading_input
+from facechain.client.base.errors import ClientError, UsageError, reading_input
 from facechain.system.files.bounded_read import MAX_FILE_BYTES, PIECE_BYTES
 
 from .image_reading import read_image, read_image_file

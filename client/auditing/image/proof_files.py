@@ -8,8 +8,13 @@ from typing import TYPE_CHECKING
 
 from facechain.client.auditing.trust.header_chain import read_trusted_headers
 from facechain.client.auditing.trust.trust_store import read_network, trust_store
-from facechain.client.base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
-from facechain.client.base.file_errors import reading_input
+from facechain.client.base.errors import (
+    CheckFailedError,
+    NotFoundError,
+    RefusedError,
+    UsageError,
+    reading_input,
+)
 from facechain.client.base.hash_parsing import read_digest
 from facechain.consensus.base.short_repr import short_repr
 from facechain.system.data_dir import DataDir
