@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from facechain.client.base.blocking_wrapper import BlockingClient, blocking
+from facechain.client.base.asyncio_bridge import BlockingClient, blocking
 
 from .asynchronous import PATIENCE_SECONDS, AsyncNodeClient
 

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from facechain.client.base.blocking_wrapper import BlockingClient, blocking
+from facechain.client.base.asyncio_bridge import BlockingClient, blocking
 from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
 
 from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, AsyncMarkingClient
