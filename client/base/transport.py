@@ -2,19 +2,26 @@
 
 aiohttp's errors are turned into plain `OSError`s here, because they carry the request's headers, and with them the
 token and the proxy's password.
+
+HTTPS_PROXY and NO_PROXY choose the proxy. TLS runs inside its tunnel, so the proxy sees neither the token nor any
+image. No message has the variable's value, because a badly escaped password can appear in any part of it.
 """
 
 import asyncio
+import base64
 import errno
+import os
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, nullcontext
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
+from http import HTTPStatus
 from io import BytesIO
+from ipaddress import ip_address, ip_network
 from typing import Any, Final
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import SplitResult, quote, unquote_to_bytes, urlencode, urlsplit
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -26,8 +33,8 @@ from facechain.system.authorities import client_context
 from facechain.system.tcp_progress import tcp_progress
 from facechain.version import RELEASED
 
-from .connection_errors import NoRoute
-from .proxy_settings import authority, basic_credentials, proxy_for, proxy_refusal, read_proxy
+from .connection_errors import NoRoute, ProxyRefusal
+from .node_url import is_local_link
 
 CONNECTIONS_MAX: Final = 32
 """Most requests that one client sends at a time. The others queue, so that a service does not run out of files."""
@@ -47,6 +54,7 @@ answer is extended by the time that the body takes at this rate.
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 USER_AGENT: Final = f"facechain/{RELEASED}"
 """Many firewalls refuse a request without one."""
+_PORTS: Final = {"http": 80, "https": 443}
 
 
 class HttpResponse:
@@ -110,7 +118,7 @@ class HttpTransport:
         host, port = parts.hostname or "", parts.port or (443 if is_secure else 80)
         self._authority = authority(host, port)
         self._origin, self._path = f"{parts.scheme}://{self._authority}", parts.path.rstrip("/")
-        self._headers = {} if parts.username is None else {"Authorization": basic_credentials(parts)}
+        self._headers = {} if parts.username is None else {"Authorization": _basic_credentials(parts)}
         self._connect_seconds = connect_seconds * TLS_TIME_FACTOR if is_secure else connect_seconds
         self._proxy = proxy_for(host, port) if is_secure else None
         self._prefers_direct = False
@@ -193,7 +201,7 @@ class HttpTransport:
             stall_seconds += len(body or b"") / BUFFERED_BYTES_PER_SECOND
         previous = _attempt.set(attempt)
         try:
-            proxy_url, proxy_headers = (None, None) if proxy is None else read_proxy(proxy)
+            proxy_url, proxy_headers = (None, None) if proxy is None else _read_proxy(proxy)
             async with stall_limit(stall_seconds, attempt.sent_bytes):
                 with _plain_errors(self._authority):
                     return await self._session.request(
@@ -245,7 +253,7 @@ def _plain_errors(server: str = "") -> Iterator[None]:
     try:
         yield
     except aiohttp.ClientHttpProxyError as error:
-        raise proxy_refusal(error.status, server) from None
+        raise _proxy_refusal(error.status, server) from None
     except aiohttp.ClientConnectorCertificateError as error:
         raise error.certificate_error from None
     except aiohttp.ClientConnectorError as error:
@@ -258,3 +266,67 @@ def _plain_errors(server: str = "") -> Iterator[None]:
         raise ConnectionAbortedError("it did not send a valid HTTP response") from None
     except aiohttp.ClientError:
         raise ConnectionResetError(errno.ECONNRESET, "the server closed the connection") from None
+
+
+def proxy_for(host: str, port: int) -> str | None:
+    """Return the address of the proxy to use for an HTTPS server, or None for a direct connection."""
+    if not (proxy := _variable("https_proxy")):
+        return None
+    from urllib import request  # slow to import
+
+    exempt = _variable("no_proxy").replace(",", " ").split()
+    if "*" in exempt or is_local_link(f"//{authority(host, port)}"):
+        return None
+    for entry in exempt:
+        with suppress(ValueError):
+            if ip_address(host) in ip_network(entry, strict=False):
+                return None
+    names = {"no": ",".join(entry.removeprefix("*") for entry in exempt)}
+    is_exempt = request.proxy_bypass_environment(authority(host.rstrip("."), port), names)  # type: ignore[attr-defined]
+    return None if is_exempt else proxy
+
+
+def _variable(name: str) -> str:
+    return os.environ.get(name, os.environ.get(name.upper(), "")).strip()
+
+
+def authority(host: str, port: int) -> str:
+    """Return a host and a port as they stand in a URL."""
+    return f"[{host}]:{port}" if ":" in host else f"{host.encode('idna').decode('ascii')}:{port}"
+
+
+def _read_proxy(address: str) -> tuple[str, dict[str, str]]:
+    """Return a proxy's URL without its credentials, and the headers that carry them. Raise ProxyRefusal if it cannot be used."""
+    with suppress(ValueError):
+        parts = urlsplit(address if "://" in address else f"http://{address}")
+        is_escaped = "@" not in parts.path + parts.query + parts.fragment
+        if parts.scheme in _PORTS and is_escaped and (parts.hostname or "").encode("idna"):
+            url = f"{parts.scheme}://{authority(parts.hostname or '', parts.port or _PORTS[parts.scheme])}"
+            return url, {} if parts.username is None else {"Proxy-Authorization": _basic_credentials(parts)}
+    raise ProxyRefusal(
+        "its value is not the URL of an HTTP proxy",
+        "set HTTPS_PROXY to http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with a percent-encoded password",
+    )
+
+
+def _basic_credentials(url: SplitResult) -> str:
+    """Return a URL's user name and password as the value of a header for basic authentication."""
+    account = unquote_to_bytes(os.fsencode(f"{url.username}:{url.password or ''}"))
+    return f"Basic {base64.b64encode(account).decode('ascii')}"
+
+
+def _proxy_refusal(status: int, server: str) -> ProxyRefusal:
+    """Return the error for the status with which a proxy refused a tunnel to `server`."""
+    if status in {HTTPStatus.PROXY_AUTHENTICATION_REQUIRED, HTTPStatus.UNAUTHORIZED}:
+        return ProxyRefusal(
+            f"it requires a valid user name and password (status {status})",
+            "set HTTPS_PROXY to http://USER:PASSWORD@HOST:PORT, with a percent-encoded password",
+        )
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return ProxyRefusal(
+            f"it could not connect to the node (status {status})",
+            "check the node's address, and ask its operator whether it is running",
+        )
+    return ProxyRefusal(
+        f"it refused the connection (status {status})", f"ask the proxy's administrator to allow {server}"
+    )

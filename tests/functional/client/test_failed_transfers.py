@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestServer
 from facechain import __version__
 from facechain.cli.main import run
 from facechain.client import NodeApi, UnreachableError, UploadResult, UploadState
-from facechain.client.base import proxy_settings, retries
+from facechain.client.base import retries, transport
 from facechain.client.submitting.batch_upload import BatchUpload
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
@@ -231,7 +231,7 @@ async def test_client_connects_directly_if_a_proxy_sends_its_own_page(tmp_path, 
     certificate, key = write_certificate(tmp_path, "IP:127.0.0.1")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
-    monkeypatch.setattr(proxy_settings, "is_local_link", lambda _: False)
+    monkeypatch.setattr(transport, "is_local_link", lambda _: False)
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     monkeypatch.setenv("no_proxy", "")
     node = TestServer(healthy())

@@ -17,8 +17,8 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from facechain.client import NodeApi, UnreachableError
-from facechain.client.base import node_requests, proxy_settings
-from facechain.client.base.proxy_settings import proxy_for
+from facechain.client.base import node_requests, transport
+from facechain.client.base.transport import proxy_for
 from facechain.system.authorities import client_context
 from facechain.version import RELEASED
 from support.commands import failure, output
@@ -123,7 +123,7 @@ def test_client_names_itself_and_accepts_a_large_header(plain, capsys):
 @pytest.fixture
 def proxy(start, monkeypatch):
     """Starts a proxy with further settings, and returns its port. Loopback stands in for a remote host."""
-    monkeypatch.setattr(proxy_settings, "is_local_link", lambda _: False)
+    monkeypatch.setattr(transport, "is_local_link", lambda _: False)
 
     def started(settings=""):
         (port,) = free_ports(1)
