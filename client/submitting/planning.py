@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UsageError
-from facechain.client.batch.apply_privacy_level import apply_publication
 from facechain.client.batch.batch_listing import attached_folders
 from facechain.client.batch.batch_reader import BatchFolder, read_batch, read_images
+from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.client.batch.provenance_stages import mark_composite, mark_unpublished
 from facechain.client.batch.published_folder import read_published_folder
 from facechain.client.batch.secret_checks import check_plain_folder
@@ -33,13 +33,14 @@ from facechain.client.submitting.outbox.seed_uses import own_secrets
 from facechain.client.submitting.outbox.store import Draft, Outbox
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
 from facechain.consensus.base.short_repr import short_repr
+from facechain.consensus.image_records import Records
 from facechain.consensus.statement import seed_commitment
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList, FolderSummary
 from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.label_digest import without_digest
-from facechain.media.dataset.published_model import RISKS
+from facechain.media.dataset.published_model import NOT_FOR_PRIVATE, RISKS, PublishedModel
 from facechain.media.errors import MarkError
 from facechain.media.marks.generator_model import Model, name_for_programs
 
@@ -180,8 +181,38 @@ def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> 
     if request.replaces is not None:  # `predecessor.with_predecessor` corrects both details
         details = {REPLACES_DETAIL: request.replaces.hex(), NUMBER_DETAIL: "2"}
         folder = with_details(folder, details, option="--replaces")
-    folder = apply_publication(folder, private=request.is_private, unpublished=request.unpublished)
+    folder = _apply_publication(folder, private=request.is_private, unpublished=request.unpublished)
     return folder, draft_of(folder, request)
+
+
+def _apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool) -> BatchFolder:
+    """Prepare a batch for the level of privacy that the submitter chose.
+
+    - Published: nodes serve the files to anyone.
+    - Unpublished: the perceptual hashes go on the chain, but nodes keep no files.
+    - Private: no perceptual hashes go on the chain, and nodes keep the files only in encrypted form.
+
+    In the last two cases, image numbers that came from file names are replaced by 0, 1, 2, ...
+
+    Raises:
+        BatchRejected: the batch is to be unpublished, but its seed lets anyone generate the images again.
+    """
+    publication = Publication.UNPUBLISHED if unpublished else Publication.PUBLISHED
+    if private or not folder.public:
+        publication = Publication.PRIVATE
+    if publication is Publication.PUBLISHED:
+        return folder
+    if any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
+        raise BatchRejected(NOT_FOR_PRIVATE, advice=f"produce {folder.path} again without that option")
+    if publication is Publication.UNPUBLISHED and folder.micro_batch:
+        raise BatchRejected(
+            f"{folder.path} is a produced batch, whose seed would be public and would let anyone generate its images",
+            advice="submit it with --private",
+        )
+    if not folder.has_indices_from_names:
+        return folder
+    records = (replace(record, generator_index=number) for number, record in enumerate(folder.records))
+    return replace(folder, records=Records.of(records), has_indices_from_names=False)
 
 
 def draft_of(folder: BatchFolder, request: SubmitRequest) -> Draft:
