@@ -1,7 +1,8 @@
 """Reads a folder that is published as it is: its images become the batch, and a file list names every file."""
 
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+import posixpath
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -11,7 +12,14 @@ from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import joined
 from facechain.media.dataset.attachment_contents import why_not_attached
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
-from facechain.media.dataset.file_list import FILES_MAX, LIST_BYTES_MAX, FileList, ListedFile, encode_list
+from facechain.media.dataset.file_list import (
+    FILES_MAX,
+    LIST_BYTES_MAX,
+    FileList,
+    ListedFile,
+    encode_list,
+    shard_holding,
+)
 from facechain.media.dataset.layout import STAGE_FILE, find_batches
 from facechain.media.dataset.secret_files import OwnSecrets, SecretSearch, revealed_digests
 from facechain.media.dataset.shards import ShardForm
@@ -34,7 +42,6 @@ from facechain.system.files.file_sources import FolderSource, Source, ZipSource,
 
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchRejected
-from .inherited_attachments import still_attached
 from .open_folder_or_archive import open_tree
 from .private_content import PrivateContent, in_archive, in_attached_generator, in_attachment, in_report
 from .secret_checks import check_no_sheet, possible_sheets, refuse_files
@@ -77,7 +84,7 @@ def read_published_folder(
         digests = _hash_shards(tree, sharded.shards, partial(on_progress, "hash shards"))
         if earlier is not None and not register:
             images = {*names, *packed}.difference(plain)
-            chosen |= still_attached(earlier, images, digests, partial(_digest_if_sized, tree, packed))
+            chosen |= _still_attached(earlier, images, digests, partial(_digest_if_sized, tree, packed))
         attached = sorted(chosen.union(plain).difference(packed, sharded.shards))
         with _advising_on_shards(tree, plain if upload else ()):
             digests |= _hash_attachments(tree, attached, sharded.secrets, partial(on_progress, "attach"))
@@ -99,6 +106,41 @@ def read_published_folder(
             content=content,
             warnings=(*batch.warnings, *_warnings(path, names, withheld), *_shard_warnings(sharded)),
         )
+
+
+def _still_attached(
+    earlier: FileList,
+    names: Iterable[str],
+    shards: Mapping[str, bytes],
+    digest_of: Callable[[str, set[int]], bytes | None],
+) -> set[str]:
+    """Return those of `names` that the version with the file list `earlier` attached, or would have attached.
+
+    They have the path or the bytes of an attachment, are unlisted in an unchanged shard, or are new in a folder
+    without any registered image. `shards` has the hashes of the new version's shards. `digest_of` hashes a file, but
+    only if it has one of the given sizes.
+    """
+    lines = list(earlier.lines())
+    registered = {file.path: file.digest for file in lines if file.is_image}
+    known, with_faces = {"", *with_folders(file.path for file in lines)}, {"", *with_folders(registered)}
+    faces = set(registered.values())
+    attached = {
+        file.digest: file.size_bytes for file in lines if file.is_attachment and file.digest not in faces
+    }
+    sizes, before = set(attached.values()), {file.digest for file in lines if file.is_shard}
+    unchanged = {name for name, digest in shards.items() if digest in before and name in known}
+
+    def is_attached(name: str) -> bool:
+        nearest = name
+        while nearest not in known:
+            nearest = posixpath.dirname(nearest)
+        if nearest not in with_faces:
+            return True
+        if shard_holding(name, unchanged) is not None:
+            return name not in registered
+        return digest_of(name, sizes) in attached
+
+    return set(filter(is_attached, names))
 
 
 def _digest_if_sized(
