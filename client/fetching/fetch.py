@@ -72,13 +72,12 @@ from facechain.system.files.atomic_write import write_file
 from facechain.system.files.temporary import remove_leftovers_of_all_hosts
 
 from .authors_folder import AuthorsFolder, NoList, find_authors_folder, holds_tree
-from .authors_labels import AuthorsLabels, gather_labels
-from .authors_model import with_model
 from .data_set_files import claim_folder, has_edited_registration, holds_fetched, save_texts
 from .fetch_nodes import FetchNodes
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
+from .labels_and_model import AuthorsLabels, gather_labels, with_model
 from .readers_changes import ReadersChanges, loses_labels
 from .results import WRONG_FILE, FetchedBatch
 from .written_files import WrittenFiles

@@ -1,26 +1,38 @@
-"""Gets the labels that a batch's author has published: from the folder of an earlier run, or else from the node."""
+"""Gets the labels and the generator that a batch's author has published.
+
+The labels come from the folder of an earlier run, or else from the node. The generator's file is checked by its hash,
+and is never run.
+"""
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
+from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels
+from facechain.media.dataset.published_model import PublishedModel
 from facechain.system.errors import FileRejected
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.bounded_read import read_file
+from facechain.system.files.synced import sync_files
 
 from .fetch_nodes import FetchNodes, is_gone
+from .listed_files import AttachmentFiles
+from .tree_writer import TreeWriter
 
 if TYPE_CHECKING:
+    from facechain.client.submitting.delivery import Progress
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
     from .readers_changes import ReadersChanges
+    from .results import FetchedBatch
+    from .written_files import WrittenFiles
 
 _ASK_AUTHOR: Final = (
     "use --api to fetch again from the author's node; if you are already using that node, ask the author to run "
@@ -84,3 +96,28 @@ def _earlier_file(path: Path, recorded: RecordedFile) -> bytes | None:
     with suppress(OSError, FileRejected):
         return recorded.original(read_file(str(path), FILE_BYTES_MAX + 1)) if path.is_file() else None
     return None
+
+
+async def with_model(
+    nodes: FetchNodes, fetched: FetchedBatch, written: WrittenFiles, on_progress: Progress
+) -> FetchedBatch:
+    """Download a batch's generator into its fetched folder, and return `fetched` with the outcome added."""
+    batch = nodes.batch
+    if (model := PublishedModel.of(batch.provenance)) is None:
+        named = batch.provenance.model
+        is_built_in = named is not None and built_in_generator(named.stage.artifact) is not None
+        why = "it comes with facechain" if is_built_in else "the author has not published it with this batch"
+        return replace(fetched, warnings=(*fetched.warnings, f"the model was not fetched, because {why}"))
+    tree = TreeWriter(fetched.path, batch.provenance.block_time_ms, [model.entry], written)
+    await in_thread(tree.begin)
+    total = model.content.size_bytes
+    files = AttachmentFiles(nodes, tree, lambda done: on_progress("attached bytes", done, total))
+    await files.gather(lambda: [model.entry], ())
+    if files.present:
+        await in_thread(sync_files, [fetched.path / model.name])
+        return replace(fetched, model_file=model.name)
+    if files.missing:
+        warning = "this node does not serve the model; try the author's node with --api, or ask the author"
+        fetched = replace(fetched, warnings=(*fetched.warnings, warning))
+    missing = (*fetched.missing_attachments, *files.missing)
+    return replace(fetched, missing_attachments=missing, failed={**fetched.failed, **files.failed})
