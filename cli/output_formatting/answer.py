@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.output import emit_report, facts, say
 from facechain.cli.terminal_text import next_lines
-from facechain.client.auditing.trust.other_network import confirm_network_step
+from facechain.client.auditing.trust.untrusted_chain import confirm_network_step
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause, Reason
 from facechain.consensus.base.display import date_text

@@ -12,7 +12,7 @@ from facechain.client.auditing.image.bulk_audit import ImageProblem
 from facechain.client.auditing.image.proof_files import NoProof, Proof
 from facechain.client.auditing.image.registration_evidence import genesis_of
 from facechain.client.auditing.trust.header_chain import read_trusted_headers
-from facechain.client.auditing.trust.other_network import other_network_error
+from facechain.client.auditing.trust.untrusted_chain import other_network_error
 from facechain.client.base.errors import CheckFailedError, ClientError, UsageError
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.consensus.audit.batch_evidence import (

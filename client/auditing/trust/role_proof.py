@@ -8,8 +8,7 @@ from facechain.client.base.api_tokens import ask_node
 from facechain.client.base.errors import CheckFailedError, UsageError
 
 from .header_chain import HeaderChain, read_trusted_headers
-from .other_network import other_network_error
-from .untrusted_chain import refuse_conflict
+from .untrusted_chain import other_network_error, refuse_conflict
 
 if TYPE_CHECKING:
     from pathlib import Path
