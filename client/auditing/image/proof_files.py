@@ -1,4 +1,4 @@
-"""Fetches the proof file for an audit's result, and verifies proof files offline."""
+"""Fetches the proof that an audited image is registered or that it is not, and verifies proof files offline."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from facechain.client.base.hash_parsing import read_digest
 from facechain.consensus.base.short_repr import short_repr
 from facechain.system.data_dir import DataDir
 
-from .absence_proof import fetch_absence, judge_absence_file
 from .audit import Result, audit_proof, portable_proof
 from .image_reading import AuditedImage, open_image, read_image
 from .regeneration_result import REFUTED
@@ -27,6 +26,7 @@ from .regeneration_result import REFUTED
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
+    from facechain.consensus.audit.chain_choice import NodeChain
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.verify_absence import JudgedAbsence
 
@@ -80,7 +80,7 @@ async def fetch_proof(
     if pixel_hash is None:
         raise NoProof("an image that cannot be registered has no proof of absence")
     try:
-        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, trust_store=trust_store)
+        content, absence = await _fetch_absence(client, pixel_hash, trusted=trusted, trust_store=trust_store)
     except (NotFoundError, RefusedError) as error:
         raise NoProof(f"the node has no proof of absence: {error.message}") from error
     return Proof(content=content, absence=absence.for_bare_hash() if found.image is None else absence)
@@ -138,7 +138,7 @@ def verify_proof(
         try:
             if is_absence_file(data):
                 pixel_hash = own if isinstance(own, bytes) else own.pixel_hash
-                found = judge_absence_file(
+                found = _judge_absence_file(
                     data, pixel_hash, trusted=trusted, headers=chain, trust_store=trust_store
                 )
                 return found.for_bare_hash() if isinstance(own, bytes) else found
@@ -161,3 +161,68 @@ def _read_subject(image: Path | bytes | str) -> AuditedImage | bytes:
     if isinstance(image, str):
         return read_digest(image)
     return open_image(image) if isinstance(image, Path) else read_image(image, "image")
+
+
+async def _fetch_absence(
+    client: NodeApi, pixel_hash: bytes, *, trusted: bytes | None, trust_store: TrustStore | None
+) -> tuple[bytes, JudgedAbsence]:
+    """Fetch and verify a proof that a pixel hash is not registered. Return the proof's bytes and the verdict on it.
+
+    Raises:
+        RefusedError: the image is registered, or the network's protocol version does not support such proofs.
+        CheckFailedError: the node's proof is invalid.
+    """
+    from facechain.consensus.audit.judgement import Result
+    from facechain.consensus.base.errors import DecodeError
+
+    own = None if trust_store is None else await trust_store.follow(client, None)
+    data = await client.absence(pixel_hash)
+    try:
+        found = _judge_absence_file(
+            data, pixel_hash, trusted=trusted, trust_store=trust_store, node=None if own is None else own.node
+        )
+    except DecodeError as error:
+        raise CheckFailedError(f"cannot read the node's proof of absence: {error.message}") from error
+    if found.result is Result.FAILED:
+        raise CheckFailedError(
+            f"the node's proof of absence failed verification: {found.headline}", advice="ask another node"
+        )
+    return data, found
+
+
+def _judge_absence_file(
+    data: bytes,
+    pixel_hash: bytes | None,
+    *,
+    trusted: bytes | None,
+    headers: LightClient | None = None,
+    trust_store: TrustStore | None = None,
+    node: NodeChain | None = None,
+) -> JudgedAbsence:
+    """Verify a proof that no image with this pixel hash is registered, and return the verdict.
+
+    `data` is the proof file. It is checked against the block headers in `headers`. If that is None, the
+    headers come from `trust_store`, which stores those that earlier audits verified. Raise DecodeError if the file
+    is malformed. `node` is the chain of the node that has just sent the file.
+    """
+    from dataclasses import replace
+
+    from facechain.consensus.audit.absence_file import AbsenceFile
+    from facechain.consensus.audit.judgement import TrustAnchors
+    from facechain.consensus.audit.verify_absence import judge_absence
+    from facechain.consensus.params import Genesis
+
+    if pixel_hash is None:
+        raise UsageError("there is no proof of absence for an image whose pixels cannot be registered")
+    file = AbsenceFile.decode(data)
+    own = (
+        TrustAnchors(network_id=trusted)
+        if trust_store is None
+        else trust_store.own(Genesis.decode(file.genesis))
+    )
+    found = judge_absence(
+        file, replace(own, headers=headers or own.headers, node=node), pixel_hash=pixel_hash
+    )
+    if trust_store is not None and found.voucher is not None:
+        trust_store.remember(found.seen)
+    return found
