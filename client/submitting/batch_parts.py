@@ -1,4 +1,4 @@
-"""Asks a node about a registered batch: its parts, their records, and the details of its stages."""
+"""Asks a node about a registered batch: its parts, their records, its seed, and the details of its stages."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -44,6 +44,16 @@ async def registered_records(client: NodeApi, part: bytes) -> Records:
     """Download the records of a part. A statement that is no batch has none."""
     payload = Statement.decode(await client.statement_bytes(part)).decode_payload()
     return payload.records if isinstance(payload, ImageBatch) else Records(b"")
+
+
+async def published_seed(client: NodeApi, batch: bytes) -> bytes | None:
+    """Return the random seed from which a batch's images were generated, or None if it was not published.
+
+    The node's answer is not verified here. The caller must compare it with the hash of the seed that the
+    batch's author signed.
+    """
+    payload = Statement.decode(await client.statement_bytes(batch)).decode_payload()
+    return payload.seed if isinstance(payload, ImageBatch) else None
 
 
 async def stage_details(

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.auditing.image.audit import Audit
 from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem, audited
 from facechain.client.auditing.image.bulk_inputs import AuditInput
-from facechain.client.auditing.image.published_seed import published_seed
 from facechain.client.auditing.image.regenerator import Regenerator, map_ahead
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
+from facechain.client.submitting.batch_parts import published_seed
 from facechain.consensus.audit.combine_registrations import Result, deciding_registration
 from facechain.consensus.audit.judgement import judgement_of
 from facechain.consensus.audit.model_terms import registered_terms

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import NotFoundError
+from facechain.client.submitting.batch_parts import published_seed
 from facechain.consensus.audit.extract_provenance import Provenance, erased_by, read_provenance
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.errors import ConsensusError
@@ -26,7 +27,6 @@ from facechain.media.verdict.registry_search import Candidate, VisualSearch, com
 from facechain.node.base.bounded_dict import put_bounded
 from facechain.system.processes import process_wide_lock
 
-from .published_seed import published_seed
 from .registration_evidence import CLAIMS_MAX
 
 if TYPE_CHECKING:

@@ -29,6 +29,7 @@ from facechain.client.base.errors import (
     RefusedError,
     UsageError,
 )
+from facechain.client.submitting.batch_parts import published_seed
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import has_declared_origin
 from facechain.consensus.base.errors import DecodeError
@@ -49,7 +50,6 @@ from facechain.system.errors import ExplainedError, FileRejected
 from facechain.system.resources import usable_cores
 
 from .image_reading import read_image, registered_pixels
-from .published_seed import published_seed
 from .regeneration_result import PROVEN, Reproduction, not_tried, outcome_of
 
 if TYPE_CHECKING:
