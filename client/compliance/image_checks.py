@@ -2,20 +2,27 @@
 
 The files come from the node or from a local folder. For a public batch, a file is checked only if it is
 exactly the registered one. For a batch whose files are not published, no image or copy is sent to the node.
+
+One check is that marking an image as AI-generated kept the C2PA manifests that the image already had. This is
+measure 1.2 of the EU's Code of Practice on Transparency of AI-Generated Content.
 """
 
 import io
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.auditing.image.remote_registry import RemoteRegistry
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UsageError
+from facechain.client.batch.open_folder_or_archive import open_source
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.hashing import sha256
 from facechain.media.errors import MarkError
 from facechain.media.marks.facts.trust_lists import NO_TRUST, TrustLists
+from facechain.media.marks.facts.unverified_manifest import read_unchecked
+from facechain.media.marks.manifest_parser import find_store, maps_in, split_store
 from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.verdict.registry_search import VisualSearch, look_up
 
@@ -159,7 +166,6 @@ def _read_manifests(
     from facechain.media.marks.facts.unverified_manifest import read_signer_chain
     from facechain.media.marks.mark_summary import read_marks
 
-    from .preserved_manifests import has_lost_marks, manifests_in
     from .trial_setup_check import is_self_made
 
     try:
@@ -211,9 +217,7 @@ async def _has_manifest(client: NodeApi, copy: bytes, labels: Collection[str]) -
 
 
 def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
-    from .preserved_manifests import manifests_of_originals
-
-    found = manifests_of_originals(folder, names)
+    found = _manifests_of_originals(folder, names)
     if names and not found:
         raise UsageError(
             f"{folder} does not contain the original of any of the images that were examined",
@@ -229,9 +233,7 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
     encrypted copy, so the files are also matched by their pixel hash. If several files have the same pixels,
     the registered file or one with a C2PA manifest is preferred.
     """
-    from facechain.client.batch.open_folder_or_archive import open_source
-    from facechain.media.marks.manifest_parser import find_store
-    from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from facechain.media.pixels.pixel_hashing import ImageRejected, pixel_hash
 
     by_file = {record.file_hash: record.pixel_hash for record in records}
     pending = set(by_file.values())
@@ -250,4 +252,52 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
                     pending.remove(digest)
             if not pending:
                 break
+    return found
+
+
+def manifests_in(data: bytes) -> dict[str, bytes] | None:
+    """Return a file's C2PA manifests by their ids ("labels"), the newest last. Return None if they are damaged."""
+    store = find_store(data)
+    try:
+        return {} if store is None else split_store(store)
+    except DecodeError:
+        return None
+
+
+def has_lost_marks(
+    manifests: dict[str, bytes] | None, problems: Iterable[str], expected: Collection[str]
+) -> bool:
+    """Return whether a C2PA manifest that an image had before it was marked is now missing or altered.
+
+    `manifests` are the marked file's manifests by label, or None if they are damaged. `problems` are the C2PA
+    validation errors of that file. `expected` has the labels of the manifests in the unmarked original.
+    """
+    if manifests is None:
+        return True
+    try:
+        named = {
+            ingredient["active_manifest"]
+            for manifest in manifests.values()
+            for ingredient in maps_in(read_unchecked(manifest)[0], "ingredients")
+        }
+    except DecodeError:
+        return True
+    is_missing = not {*named, *expected} <= {None, *manifests}
+    return is_missing or any(code.startswith("ingredient.") for code in problems)
+
+
+def _manifests_of_originals(folder: Path, names: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return the ids ("labels") of the C2PA manifests that images had before they were marked as AI-generated.
+
+    `names` are the names of the marked files, and become the keys of the result. `folder` holds the unmarked
+    originals. An original has the same name as its marked file, or differs only in its extension.
+    """
+    found = {}
+    with open_source(folder) as source:
+        known = set(source.names)
+        by_stem = {PurePosixPath(name).with_suffix(""): name for name in source.names}
+        for name in names:
+            original = name if name in known else by_stem.get(PurePosixPath(name).with_suffix(""))
+            if original is not None:
+                found[name] = frozenset(manifests_in(source.read(original)) or ())
     return found

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.cli.main import run
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.compliance.preserved_manifests import has_lost_marks, manifests_in
+from facechain.client.compliance.image_checks import has_lost_marks, manifests_in
 from facechain.client.compliance.report import _signs_results
 from facechain.client.compliance.trial_setup_check import is_local_address, is_self_made
 from facechain.media.watermark.registration_code import watermark_code
