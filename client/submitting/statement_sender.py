@@ -51,12 +51,11 @@ from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
 from .batch_splitting import Part, part_header
-from .lost_successors import check_not_signed_by_successor
 from .prepared_batch import BatchProgress, PreparedBatch, prepare_batch
 from .publication import publication_of
 from .receipts import MISSING, StatementProgress
 from .reuse import reusable
-from .signing_again import check_in_step, check_really_lost
+from .signing_again import check_in_step, check_not_signed_by_successor, check_really_lost
 from .statement_signing import sign_now
 
 if TYPE_CHECKING:
