@@ -21,9 +21,8 @@ from facechain.client.submitting.uploads.attachment_upload import (
     send_list,
     send_model,
 )
-from facechain.client.submitting.uploads.file_upload import Progress, send_objects
+from facechain.client.submitting.uploads.file_upload import Progress, send_objects, send_references
 from facechain.client.submitting.uploads.label_upload import send_labels
-from facechain.client.submitting.uploads.thumbnails import send_references
 from facechain.client.submitting.uploads.upload_result import (
     KEPT_BACK,
     LABELS_ERASED,
