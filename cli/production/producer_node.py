@@ -193,8 +193,7 @@ def run_rounds(
     verbose: bool = False,
 ) -> None:
     """Make batches in `out` until the schedule ends, and print a line for each."""
-    from facechain.client.submitting.upkeep.deletion import FolderGuard
-    from facechain.client.submitting.upkeep.pruning import OutboxPruner
+    from facechain.client.submitting.upkeep.deletion import FolderGuard, OutboxPruner
     from facechain.gan.producing.only_copy import read_contents
     from facechain.gan.producing.rounds import ProducerNode, RoundsFolder
 

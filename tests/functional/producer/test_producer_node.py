@@ -21,7 +21,7 @@ from facechain.client.base.errors import UnreachableError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.outbox import archive as outbox_archive
 from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.upkeep import pruning as outbox_pruning
+from facechain.client.submitting.upkeep import deletion
 from facechain.client.submitting.upkeep.lost_batches import describe_lost
 from facechain.consensus.payloads import Retract
 from facechain.gan.producing import imagestore, rounds
@@ -312,7 +312,7 @@ def test_keep_prunes_only_final_batches_of_its_own_from_the_outbox(produce, imag
 
 def test_without_checkpoints_deep_batches_are_pruned_but_no_lost_one(produce, capsys, monkeypatch):
     produce("--batches", "2", "--keep", "0")
-    monkeypatch.setattr(outbox_pruning, "SETTLED_BLOCKS", 1)
+    monkeypatch.setattr(deletion, "SETTLED_BLOCKS", 1)
     with monkeypatch.context() as patch, ExitStack() as stack:
         stack.push(serve(patch))  # the same network, without these blocks
         produce("--batches", "2", "--keep", "0")
@@ -324,7 +324,7 @@ def test_without_checkpoints_deep_batches_are_pruned_but_no_lost_one(produce, ca
 @pytest.fixture
 def restore(monkeypatch, tmp_path):
     """Return a function that starts a node with the same files and no blocks. Deleted batches are archived at once."""
-    monkeypatch.setattr(outbox_pruning, "SETTLED_BLOCKS", 0)
+    monkeypatch.setattr(deletion, "SETTLED_BLOCKS", 0)
 
     def restored():
         node = stack.push(serve(monkeypatch, tmp_path / "objects"))
@@ -487,7 +487,7 @@ def test_keep_leaves_a_public_folder_that_was_registered_privately(produce):
 
 
 def test_unfinished_batch_stays_in_the_outbox_without_its_folder(produce, capsys, monkeypatch):
-    monkeypatch.setattr(outbox_pruning, "SETTLED_BLOCKS", 0)
+    monkeypatch.setattr(deletion, "SETTLED_BLOCKS", 0)
     produce("--batches", "1")
     assert failure(capsys, "submit", "--batch", "out/batch-000001", "--key", "stranger")[0] == 5
     produce("--batches", "1", "--keep", "0")
