@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import RefusedError, UsageError
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.removals.deciding_claims import image_claims
 from facechain.client.submitting.removals.withdrawal_targets import (
     WithdrawalTarget,
     claims_of,
+    image_claims,
     is_split_version,
     whole_batch_parts,
 )

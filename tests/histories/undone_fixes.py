@@ -3,7 +3,7 @@
 from functools import partial
 from unittest.mock import patch
 
-from facechain.client.submitting.removals.deciding_claims import ImageClaims
+from facechain.client.submitting.removals.withdrawal_targets import ImageClaims
 from facechain.node.image_store.due.file_rule import Holding
 from facechain.node.image_store.due.holdings import FileCounts
 

@@ -31,9 +31,14 @@ from facechain.consensus.withhold_or_erase_requests import KEEP_ATTACHED_TAG
 from facechain.media.files.image_finder import each_image, is_folder_or_archive, join_names
 from facechain.system.command_lines import join_words
 
-from .deciding_claims import image_claims, valid_elsewhere
 from .shared_images import DEFAULT_GUARD, LossGuard
-from .withdrawal_targets import RegistrationRecord, WithdrawalTarget, target_parts
+from .withdrawal_targets import (
+    RegistrationRecord,
+    WithdrawalTarget,
+    image_claims,
+    target_parts,
+    valid_elsewhere,
+)
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
