@@ -23,8 +23,7 @@ from facechain.client.base.versions import newer_version
 from facechain.client.batch.published_folder import matching_names
 from facechain.client.submitting.checks.earlier_claims import still_claimed
 from facechain.client.submitting.checks.erased_pixels import erased_warnings
-from facechain.client.submitting.checks.renamed_stages import earlier_stages
-from facechain.client.submitting.checks.withdrawn_models import known_stages
+from facechain.client.submitting.checks.withdrawn_models import earlier_stages, known_stages
 from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
 from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn

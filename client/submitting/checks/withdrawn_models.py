@@ -4,10 +4,15 @@ The outbox remembers the stages that a key has signed, and later batches name th
 withdrawn, every image that names it is withdrawn too, as soon as it is registered. A new stage for the same weights or
 data would get past the withdrawal, so it is refused too. The check guards against the author's mistake, and therefore
 does not verify the node's answers.
+
+A stage with a new name is a new statement, which a withdrawal of the earlier one does not cover. `earlier_stages`
+matches the two by the hash of the data or of the weights.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -18,11 +23,12 @@ from facechain.client.batch.provenance_stages import is_statement_id
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.store import drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.base.steps import Command, Step, joined
-from facechain.consensus.enums_and_permissions import Kind
-
-from .renamed_stages import STAGE_NAMES, earlier_stages, has_known_hash
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.media.dataset.local_names import NAME_KIND
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -30,6 +36,8 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Draft, Outbox
 
 _CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})
+STAGE_NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}
+PAGE_STAGES: Final = 100
 
 
 class ModelWithdrawnError(BatchWithdrawn):
@@ -66,7 +74,7 @@ async def withdrawn_twins(
     Their names do not matter. A stage that the author has dropped from the outbox is left out, since that is the way
     to register it afresh.
     """
-    if not any(map(has_known_hash, stages)):
+    if not any(map(_has_known_hash, stages)):
         return []
     found: list[Fields] = []
     for twin in await earlier_stages(client, [author, *await predecessors(client, author)], stages):
@@ -179,3 +187,66 @@ def _advice(withdrawn: Sequence[bytes], data_dir: Path | None, *, are_own: bool)
         joined(" and ", *(drop_command(stage.hex(), data_dir) for stage in withdrawn)),
         " and then try again, which will register the model afresh",
     )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierStage:
+    """A registered stage that describes the same data or weights as a new one."""
+
+    id: bytes
+    stage_type: StageType
+    name: str
+    is_renamed: bool
+    is_withdrawn: bool
+
+    @property
+    def warning(self) -> str:
+        return (
+            f'this key has already registered {STAGE_NAMES[self.stage_type.label]} as "{self.name}" (stage '
+            f"{self.id.hex()}). That name stays public, and a withdrawal must name both that stage and the new one"
+        )
+
+
+async def earlier_stages(
+    client: NodeApi, authors: Sequence[bytes], stages: Sequence[StageDraft]
+) -> list[EarlierStage]:
+    """Return the stages of `authors` that have the same data or weights as one of `stages`."""
+    found: list[EarlierStage] = []
+    for author, stage in product(authors, filter(_has_known_hash, stages)):
+        async for entry, earlier in _with_same_artifact(client, author, stage):
+            name, kind = earlier.text("name"), (earlier.content.get("details") or {}).get(NAME_KIND)
+            found.append(
+                EarlierStage(
+                    id=entry.hash("id"),
+                    stage_type=stage.stage_type,
+                    name=name,
+                    is_renamed=(name, kind) != (stage.name, dict(stage.details).get(NAME_KIND)),
+                    is_withdrawn=entry.optional_text("result") == Result.WITHDRAWN.value,
+                )
+            )
+    return found
+
+
+def _has_known_hash(stage: StageDraft) -> bool:
+    """Return whether a stage describes weights or training data, and states their hash."""
+    return stage.stage_type.label in STAGE_NAMES and stage.artifact != ZERO_HASH
+
+
+async def _with_same_artifact(
+    client: NodeApi, author: bytes, stage: StageDraft
+) -> AsyncIterator[tuple[Fields, Fields]]:
+    """Yield the list entry and the content of each stage by `author` with the type and the hash of `stage`."""
+    query = {"step": stage.stage_type.label, "author": author.hex(), "limit": str(PAGE_STAGES)}
+    before: int | None = None
+    with suppress(NotFoundError):  # the earliest releases have no such route
+        while True:
+            position = {} if before is None else {"before": str(before)}
+            page = Fields.of("stages", await client.get("/v1/stages", query | position))
+            for item in page.objects("stages"):
+                content = Fields.of("stage", item.content.get("stage") or {})
+                if content.content.get("artifact") == stage.artifact.hex():
+                    yield item, content
+            following = page.optional_number("next_before")
+            if following is None or (before is not None and following >= before):
+                return
+            before = following
