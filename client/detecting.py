@@ -183,8 +183,7 @@ class MarkDetector:
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
-        from facechain.client.auditing.image.comparing_on_node import UploadingRegistry
-        from facechain.client.auditing.image.remote_registry import RemoteRegistry
+        from facechain.client.auditing.image.remote_registry import RemoteRegistry, UploadingRegistry
         from facechain.media.verdict.combine_signals import NoLookup
         from facechain.media.verdict.registry_search import look_up
 
