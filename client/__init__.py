@@ -40,9 +40,15 @@ if TYPE_CHECKING:
         UsageError,
     )
     from facechain.client.base.events import Event, ReceiptEvent, TipEvent
-    from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch, Registration
     from facechain.client.base.links import read_link
-    from facechain.client.base.listing_responses import BatchImage, ImageStatus, RegisteredStep
+    from facechain.client.base.listing_responses import (
+        BatchImage,
+        ImageStatus,
+        PerceptualMatch,
+        PerceptualSearch,
+        RegisteredStep,
+        Registration,
+    )
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.node_requests import NodeBusy, NodeRefused
     from facechain.client.base.responses import (
@@ -195,10 +201,9 @@ _MODULES = {
     ".base.errors": "CheckFailedError ClientError NotFoundError NoWatermarkError RefusedError UnreachableError UsageError",
     ".base.events": "Event ReceiptEvent TipEvent",
     ".base.node_requests": "NodeBusy NodeRefused",
-    ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
     ".base.data_set_listing": "DataSetPage ListedDataSet",
     ".base.versions": "NewerVersion",
-    ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
+    ".base.listing_responses": "BatchImage ImageStatus PerceptualMatch PerceptualSearch RegisteredStep Registration",
     ".base.links": "read_link",
     ".base.low_level_client": "NodeApi",
     ".base.responses": "Account BlockName DailyQuota NodeStatus Proposals Receipt Roles StatementStatus Upgrades",

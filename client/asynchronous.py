@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.client.base.data_set_listing import DataSetPage
     from facechain.client.base.events import Event
-    from facechain.client.base.image_responses import Registration
+    from facechain.client.base.listing_responses import Registration
     from facechain.client.base.responses import NodeStatus, StatementStatus
     from facechain.client.compliance.report import Compliance
     from facechain.client.fetching.results import FetchedBatch

@@ -15,8 +15,15 @@ from urllib.parse import quote
 
 from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError, UnreachableError
 from .failures import Failure, failure_of
-from .image_responses import PerceptualMatch, PerceptualSearch, Registration
-from .listing_responses import BatchImage, ImageStatus, RegisteredStep, statuses_of
+from .listing_responses import (
+    BatchImage,
+    ImageStatus,
+    PerceptualMatch,
+    PerceptualSearch,
+    RegisteredStep,
+    Registration,
+    statuses_of,
+)
 from .node_requests import (
     MAX_ANSWER_BYTES,
     OCTETS,

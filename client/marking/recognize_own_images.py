@@ -30,7 +30,7 @@ from .queue import ImageQueue, queue_folder
 from .queue_move_after_key_rotation import saved_predecessors
 
 if TYPE_CHECKING:
-    from facechain.client.base.image_responses import Registration
+    from facechain.client.base.listing_responses import Registration
     from facechain.client.base.low_level_client import NodeApi
 
 UNNAMED: Final = "unnamed"

@@ -22,7 +22,7 @@ from PIL import Image
 
 from facechain.client import NodeClient
 from facechain.client.auditing.image.near_duplicates import _with_cutouts, search_near_duplicates
-from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch
+from facechain.client.base.listing_responses import PerceptualMatch, PerceptualSearch
 from facechain.gan import Portraits
 from facechain.gan.models.recognition.onnx_recognizer import FIVE_POINTS
 from facechain.gan.real_faces.fairface import find_landmarks

@@ -30,7 +30,7 @@ from facechain.system.processes import process_wide_lock
 from .registration_evidence import CLAIMS_MAX
 
 if TYPE_CHECKING:
-    from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch
+    from facechain.client.base.listing_responses import PerceptualMatch, PerceptualSearch
     from facechain.client.base.low_level_client import NodeApi
     from facechain.media.pixels.pixel_hashing import Pixels
     from facechain.media.pixels.query_transforms import QueryHash

@@ -27,7 +27,7 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Command, Step
 
 if TYPE_CHECKING:
-    from facechain.client.base.image_responses import Registration
+    from facechain.client.base.listing_responses import Registration
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.outbox.store import Outbox
 

@@ -24,7 +24,7 @@ from facechain.client.auditing.image.audit import (
 )
 from facechain.client.auditing.image.image_reading import AuditedImage, open_image
 from facechain.client.auditing.trust.trust_store import TrustStore
-from facechain.client.base.image_responses import PerceptualMatch, PerceptualSearch
+from facechain.client.base.listing_responses import PerceptualMatch, PerceptualSearch
 from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.audit.not_found_reliability import STALE_MS
 from facechain.consensus.audit.proof_file_format import Evidence
