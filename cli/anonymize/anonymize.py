@@ -1,7 +1,8 @@
 """`facechain anonymize` writes copies of photographs in which every face is replaced with a synthetic one."""
 
+from collections.abc import Callable
 from contextlib import nullcontext
-from dataclasses import astuple
+from dataclasses import astuple, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -9,7 +10,14 @@ import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.generator_options import folders_are_people_option
-from facechain.cli.common.options import data_dir_option, examples, json_option
+from facechain.cli.common.options import (
+    add_options,
+    bundle_options,
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+)
 from facechain.cli.common.output import emit, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
@@ -18,8 +26,6 @@ from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.consensus.base.display import counted
 
-from .face_options import FaceOptions, face_options
-from .output_options import output_options
 from .report import print_report
 from .review import review_options, run_and_review
 
@@ -27,6 +33,7 @@ if TYPE_CHECKING:
     from facechain.cli.common.certificate_options import MarkSigner
     from facechain.gan.real_faces.datasets import FaceSet
     from facechain.media.anonymization.conversion.output_options import OutputOptions
+    from facechain.media.anonymization.face_covers import Cover
     from facechain.media.anonymization.painter import FacePainter
     from facechain.media.anonymization.stand_ins.portraits import StandIns
     from facechain.media.faces.detection import Detector
@@ -39,6 +46,111 @@ class _PathOrUrl(PathType):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         return value if str(value).startswith("s3://") else super().convert(value, param, ctx)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FaceOptions:
+    """The values of the options that choose how faces are found, and how faces that are not replaced are hidden."""
+
+    detector: Path | None
+    also_detector: Path | None
+    sensitivity: str
+    aligned: bool
+    cover: str
+    no_replace: bool
+
+    def __post_init__(self) -> None:
+        if self.aligned and (self.also_detector or self.sensitivity != "normal"):
+            raise UsageError(
+                "--sensitivity and --also-detector need the face detector", advice="leave out --aligned"
+            )
+
+    def chosen_cover(self) -> Cover:
+        """Return the cover that `--cover` names."""
+        from facechain.media.anonymization.face_covers import Cover
+
+        return Cover(self.cover)
+
+    def open_detector(self) -> Detector:
+        """Load the face detector that the options choose."""
+        from facechain.media.anonymization import ALIGNED, open_detector
+        from facechain.media.faces.detection import Sensitivity
+
+        if self.aligned:
+            return ALIGNED
+        return open_detector(
+            self.detector, sensitivity=Sensitivity(self.sensitivity), also_detector=self.also_detector
+        )
+
+
+def face_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options for finding faces and for hiding unreplaced ones. The command gets them as `faces: FaceOptions`."""
+    return add_options(
+        bundle_options("faces", FaceOptions)(command),
+        click.option(
+            "--detector",
+            type=PathType(exists=True, dir_okay=False),
+            help="Model file of the YuNet face detector.  [default: downloaded once from huggingface.co]",
+        ),
+        file_option(
+            "--also-detector",
+            exists=True,
+            help="Also look for faces with CenterFace, using centerface.onnx from the deface package.",
+        ),
+        click.option(
+            "--sensitivity",
+            type=click.Choice(("normal", "high")),
+            default="normal",
+            help="'high' misses fewer faces, but is slower and covers more things that are not faces.",
+        ),
+        click.option(
+            "--aligned",
+            is_flag=True,
+            help="Treat each image as a single face crop with CelebA's framing. The detector is not run, so any "
+            "other face is left unchanged.",
+        ),
+        click.option(
+            "--cover",
+            type=click.Choice(("blur", "mosaic", "fill")),
+            default="fill",
+            help="How to hide a face that is not replaced. 'fill' draws a grey oval, which reveals nothing of the "
+            "face.",
+        ),
+        click.option(
+            "--no-replace",
+            is_flag=True,
+            help="Cover every face instead of replacing it with a synthetic one.",
+        ),
+    )
+
+
+def output_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add `--max-size`, `--format` and `--quality`. The command gets them as `output: OutputOptions`."""
+    return add_options(
+        bundle_options("output", _output, "max_size", "format", "quality")(command),
+        click.option(
+            "--max-size",
+            type=click.IntRange(min=64),
+            metavar="PIXELS",
+            help="Scale results down so that their longer side is at most this long. Faces are still detected at "
+            "full size.",
+        ),
+        click.option(
+            "--format",
+            type=click.Choice(("jpeg", "png", "webp", "avif"), case_sensitive=False),
+            help="Write results in this format, with the matching file extension.  [default: each photograph's "
+            "own format]",
+        ),
+        click.option(
+            "--quality", type=click.IntRange(1, 100), help="Quality of lossy formats.  [default: 92]"
+        ),
+    )
+
+
+def _output(**given: Any) -> object:
+    from facechain.media.anonymization.conversion.output_options import OutputOptions
+
+    return OutputOptions(file_format=given.pop("format"), **given)
 
 
 @click.command(

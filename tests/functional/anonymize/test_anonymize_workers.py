@@ -148,7 +148,7 @@ def test_a_copy_of_the_real_detector_finds_the_same():
 def test_on_ray_a_dead_worker_costs_only_its_image(tmp_path):
     source, out = crops(tmp_path / "in", (64, failing.DIES, 64, 64)), tmp_path / "out"
     script = (
-        "import sys; from pathlib import Path; from facechain.cli.anonymize.face_options import FaceOptions; "
+        "import sys; from pathlib import Path; from facechain.cli.anonymize.anonymize import FaceOptions; "
         "from facechain.cli.main import main; from support.failing_detector import FailingDetector; "
         f"FaceOptions.open_detector = lambda _: FailingDetector(Path({str(tmp_path / 'processes')!r})); main()"
     )
