@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.cli.common.audit_one_image import network_and_trust_store
 from facechain.cli.common.output import say
-from facechain.cli.common.saved_proof import write_proof
-from facechain.cli.common.trusted_network import is_api_named, trusted_network
+from facechain.cli.common.trusted_network import is_api_named, node_client, trusted_network
 from facechain.cli.errors import UsageError
 from facechain.client.auditing.data_set.audit_options import AuditListener
 from facechain.client.auditing.data_set.subjects import (
@@ -19,9 +18,13 @@ from facechain.client.auditing.data_set.subjects import (
     SetSubject,
     SubjectResolver,
 )
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.lacking_blocks import ASK_ANOTHER, REMEDY
+from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.steps import Step, joined
 from facechain.media.files.image_finder import is_folder_or_archive
+from facechain.media.verdict.sentence_formatting import sentence
+from facechain.system.files.synced import sync_output
 
 from .audit_notes import NotePrinter, say_note
 from .data_set_options import expected_batch
@@ -36,10 +39,10 @@ if TYPE_CHECKING:
     from facechain.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
+    from facechain.consensus.audit.verify_absence import JudgedAbsence
     from facechain.system.data_dir import DataDir
 
     from .audit_output import AuditOutput
-
 
 ONE_PROOF_ONLY: Final = "--proof works with only one image or one registered batch"
 _ADVISED_MAX: Final = 3
@@ -149,7 +152,7 @@ class AuditRun:
             return
         from facechain.client.auditing.image.audit import Audit
 
-        is_written = write_proof(
+        is_written = _write_proof(
             found, self.proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
         )
         if not is_written or subject is None:
@@ -197,3 +200,43 @@ async def _check_set(auditor: Auditor, subject: SetSubject) -> BatchAudit | Data
     if isinstance(subject, DataSetSubject):
         return await auditor.audit_data_set(subject.path)
     return await auditor.audit_found(subject.batch, subject.source)
+
+
+def _write_proof(
+    found: Audit | BatchAudit | DataSetAudit,
+    path: Path,
+    *,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+) -> bool:
+    """Write the proof of an audit's result to `path`. If there is none, report why on stderr and return False."""
+    from facechain.client.auditing.image.proof_files import NoProof
+
+    try:
+        with node_client(api, data_dir, trust_network) as node:
+            proof = node.proof(found)
+    except NoProof as error:
+        say(f"{path} was not written: {error.message}")
+        return False
+    path.write_bytes(proof.content)
+    sync_output(path)
+    say(f"wrote {path} ({len(proof.content):,} bytes)")
+    if proof.absence is not None:
+        say(_what_it_shows(proof.absence))
+    for reason in () if proof.absence is None else proof.absence.reasons:
+        if reason.cause is Cause.PIXEL_HASH_ONLY:
+            say(f"note: {reason.text}. To cover that, {reason.remedy}.")
+    if proof.awaits_checkpoint:
+        say(
+            "No checkpoint covers this result yet, so other machines need block headers to verify the file. Save "
+            "it again after the administrators have run `facechain checkpoint witness` or `facechain checkpoint "
+            "create`."
+        )
+    return True
+
+
+def _what_it_shows(absence: JudgedAbsence) -> str:
+    if absence.result is Result.NOT_FOUND:
+        return f"It proves that no image with this pixel hash is registered up to block {absence.height}."
+    return sentence(absence.headline)
