@@ -1,13 +1,16 @@
-"""`facechain read` shows the manifests, labels and watermarks in an image file, without contacting a node."""
+"""`facechain read` shows the manifests, labels and watermarks in image files, without contacting a node."""
 
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from facechain.cli.common.options import data_dir_option, examples, json_option
-from facechain.cli.common.output import emit_report, notes_at_end
+from facechain.cli.common.output import emit_report, notes_at_end, say, say_left_out, show, show_fitted
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.watermark_options import trustmark_models_option
@@ -16,12 +19,18 @@ from facechain.cli.output_formatting.marks import marks_lines
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from facechain.system.command_lines import join_words
-
-from .read_marks_in_folder import ReadResult, read_many
+from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:
     from facechain.media.marks.facts.trust_lists import TrustLists
     from facechain.system.data_dir import DataDir
+
+RESULTS: Final = {
+    ExitCode.OK: "marked",
+    ExitCode.NOT_FOUND: "no-mark",
+    ExitCode.FAILED: "invalid",
+}
+UNREADABLE: Final = "unreadable"
 
 
 @click.command(
@@ -69,7 +78,7 @@ def read(
         )
     answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, notes_at_end()))
     if is_folder_or_archive(image):
-        return read_many(image, answer, as_json=as_json)
+        return _read_many(image, answer, as_json=as_json)
     result = answer(read_path(str(image)))
     if result.lines:
         emit_report(result.content, as_json=as_json, lines=result.lines)
@@ -99,3 +108,50 @@ def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> R
         exit_code = ExitCode.NOT_FOUND
     lines = marks_lines(marks)
     return ReadResult(exit_code=exit_code, content=marks, lines=lines)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadResult:
+    """The result of `facechain read` for one image: its exit code, and the marks that were found, as JSON and as text."""
+
+    exit_code: ExitCode
+    content: dict[str, Any]
+    lines: list[str]
+
+
+def _read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: bool) -> int:
+    """Run `facechain read` on each image in a folder or archive, and return the most severe exit code.
+
+    `answer` computes the result for one image file's bytes. This function prints the results.
+    """
+    from facechain.cli.output_formatting.answer import first_word
+    from facechain.cli.output_formatting.bulk_audit_lines import ResultRow, counts_text, summary
+    from facechain.media.files.image_finder import each_image
+
+    rows = []
+    for image in each_image([path], on_left_out=say_left_out):
+        try:
+            result = answer(image.read())
+        except ExplainedError as error:
+            reason = error.diagnostics()
+            result = ReadResult(
+                exit_code=ExitCode(error.exit_code), content={"error": reason}, lines=[reason]
+            )
+        row = ResultRow(
+            subject=image.name, result=RESULTS.get(result.exit_code, UNREADABLE), exit_code=result.exit_code
+        )
+        rows.append(row)
+        if as_json:
+            show(
+                json.dumps(
+                    {"subject": row.subject, "result": row.result, "exit_code": row.exit_code}
+                    | (result.content if result.lines else {})
+                )
+            )
+            continue
+        show_fitted(f"{first_word(row.result)}  {row.subject}")
+        for line in result.lines:
+            show_fitted(f"  {line}")
+    total = summary(rows)
+    say(f"{len(rows)} read: {counts_text(total['results'])}")
+    return int(total["exit_code"])
