@@ -1,4 +1,9 @@
-"""Words the rows of `--verbose` on how images were made: their model, training data, privacy and release filter."""
+"""Words the rows of `--verbose` on how images were made: their model, training data, privacy and release filter.
+
+A privacy row summarises what the model's author published on the chain: the differential privacy guarantee, and
+which attacks on the model succeeded. These are unverified claims. Details that are not in the format of `facechain
+privacy-report` are counted but not shown.
+"""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -13,10 +18,10 @@ from facechain.consensus.audit.declared_image_kind import (
 )
 from facechain.consensus.audit.model_terms import DECLARED_ORIGIN, TERMS, has_declared_origin
 from facechain.consensus.audit.privacy_claims import stage_warning, stated_epsilon
+from facechain.consensus.base.display import counted
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.media.dataset.model_privacy import privacy_rows
+from facechain.media.dataset.model_privacy import privacy_rows, report_summary
 
-from .model_privacy_summary import privacy_line
 from .registration_rows import ABSENT, ALARMING, Fact, count_facts, counted_rows
 
 if TYPE_CHECKING:
@@ -141,3 +146,11 @@ def _stage_summary(stage: Stage) -> str:
     ):
         details.insert(0, f"weights {stage.artifact.hex()}")
     return f"{name} ({', '.join(details)})" if details else name
+
+
+def privacy_line(stage: Stage) -> str:
+    """Summarise a model's published privacy report in one line."""
+    parts, more = report_summary(stage)
+    if more:
+        parts.append(f"--json shows {counted(more, 'more detail')}")
+    return "; ".join(parts)

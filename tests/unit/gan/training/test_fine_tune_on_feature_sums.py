@@ -9,7 +9,7 @@ import torch
 from click.testing import CliRunner
 from opacus.accountants import PRVAccountant
 
-from facechain.cli.output_formatting.model_privacy_summary import privacy_line
+from facechain.cli.output_formatting.model_rows import privacy_line
 from facechain.cli.production.train import train
 from facechain.consensus.audit.privacy_claims import epsilon_warning
 from facechain.gan.base.errors import ConfigError, PrivacyError

@@ -8,7 +8,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.cli.output_formatting.model_privacy_summary import privacy_line
+from facechain.cli.output_formatting.model_rows import privacy_line
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.measuring.privacy.dataset_warnings_before_training import (

@@ -5,8 +5,7 @@ from importlib.resources import files
 
 import pytest
 
-from facechain.cli.output_formatting.model_privacy_summary import privacy_line
-from facechain.cli.output_formatting.model_rows import _stage_fact
+from facechain.cli.output_formatting.model_rows import _stage_fact, privacy_line
 from facechain.consensus.audit.extract_provenance import StageFact
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.views.statements import stage_view
