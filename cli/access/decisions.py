@@ -2,8 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from facechain.cli.common.concerns import advise
-from facechain.cli.common.output import columns, emit, say_error
+from facechain.cli.common.output import advise, columns, emit, say_error
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.consensus.base.steps import Step
 

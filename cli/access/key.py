@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.key_files_and_passphrases import (
     NEW_PASSPHRASE,
     Passphrases,
@@ -22,7 +21,7 @@ from facechain.cli.common.options import (
     passphrase_file_option,
     path_option,
 )
-from facechain.cli.common.output import columns, emit, facts, say, say_error
+from facechain.cli.common.output import columns, emit, facts, say, say_error, warn_of
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import RefusedError, UsageError

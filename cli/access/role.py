@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.confusable_key_names import check_approval, note_with_name
 from facechain.cli.common.hexadecimal import read_hash
 from facechain.cli.common.key_files_and_passphrases import public_key
@@ -19,7 +18,7 @@ from facechain.cli.common.options import (
     json_option,
     network_option,
 )
-from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.output import columns, emit, say, warn_of
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import can_ask, confirm, yes_option
 from facechain.cli.common.submit_statement import Signing, statement_options

@@ -5,10 +5,9 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.cli.common.concerns import advise, warn_of
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
-from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.output import advise, columns, emit, say, warn_of
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.submit_statement import Signing, statement_options
 from facechain.cli.errors import ExitCode, UsageError

@@ -12,18 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from facechain.cli.terminal_text import (
-    escaped,
-    escaped_json,
-    fitted,
-    for_stderr,
-    next_lines,
-    wrapped,
-)
+from facechain.cli.terminal_text import escaped, escaped_json, fitted, for_stderr, next_lines, wrapped
 from facechain.system.systemd import Priority, with_priority
 
 if TYPE_CHECKING:
     from facechain.media.files.image_finder import LeftOut
+    from facechain.node.settings.quorum_advice import Concern
 
 _GAP: Final = "  "
 
@@ -79,6 +73,19 @@ def say_warning(text: str) -> None:
 def say_error(text: str) -> None:
     """Print an error that does not end the command, as `say_warning` prints a warning."""
     _say(f"error: {text}", Priority.ERROR)
+
+
+def warn_of(concerns: Iterable[Concern]) -> None:
+    """Print each distinct warning, with its advice."""
+    for text, advice in dict.fromkeys(concerns):
+        say_warning(text)
+        advise(advice)
+
+
+def advise(advice: str) -> None:
+    """Print the next steps."""
+    for line in next_lines(advice):
+        say(line)
 
 
 def _say(line: str, priority: Priority) -> None:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.cli.common.concerns import advise, warn_of
 from facechain.cli.common.options import (
     examples,
     file_option,
@@ -20,7 +19,7 @@ from facechain.cli.common.options import (
     json_option,
     maintained_data_dir_option,
 )
-from facechain.cli.common.output import columns, emit, emit_report, facts, say, say_warning
+from facechain.cli.common.output import advise, columns, emit, emit_report, facts, say, say_warning, warn_of
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm, require_yes, yes_option

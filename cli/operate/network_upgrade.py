@@ -4,9 +4,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.concerns import warn_of
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import columns, emit, facts, say, warn_of
 from facechain.cli.common.submit_statement import Signing, report_decision, statement_options
 from facechain.cli.errors import RefusedError
 from facechain.consensus.enums_and_permissions import Kind
