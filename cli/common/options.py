@@ -6,6 +6,7 @@ the variable that click derives from the command's name, such as FACECHAIN_KEY_N
 
 import inspect
 import os
+import re
 from annotationlib import Format
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -16,6 +17,7 @@ from typing import Any, Final, cast
 
 import click
 
+from facechain.cli.errors import UsageError
 from facechain.client.base.node_url import DEFAULT_API
 from facechain.client.submitting.wait_argument import FINAL_WAIT_SECONDS, DefaultTimeout
 from facechain.system.data_dir import DataDir, default_data_dir
@@ -25,6 +27,8 @@ from .path_types import PATH_OR_TEXT, PathType
 DEFAULT_WAIT_SECONDS: Final = 300.0
 _WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
 _OWN_API: Final = "facechain.own_api"
+_SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+_DURATION: Final = re.compile(r"([1-9][0-9]{0,9})([smhd])")
 
 
 class LongNameOption(click.Option):
@@ -370,3 +374,14 @@ def signing_options[Command: Callable[..., Any]](
     return add_options(
         command, key, passphrase_file_option, api_option, wait_options, data_dir_option, json_option
     )
+
+
+def duration_seconds(text: str, option: str) -> int:
+    """Return the seconds of a duration. Raises UsageError, which names `option`, if `text` is none."""
+    match = _DURATION.fullmatch(text.strip())
+    if match is None:
+        raise UsageError(
+            f"{option} {text[:80]!r} is not a duration",
+            advice="use a number followed by s, m, h or d, such as 30m or 7d",
+        )
+    return int(match[1]) * _SECONDS[match[2]]

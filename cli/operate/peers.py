@@ -7,8 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from facechain.cli.common.durations import duration_seconds
-from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from facechain.cli.common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    duration_seconds,
+    examples,
+    json_option,
+)
 from facechain.cli.common.output import columns, emit, say
 from facechain.cli.errors import RefusedError
 from facechain.consensus.base.display import time_text
