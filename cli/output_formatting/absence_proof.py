@@ -8,8 +8,7 @@ from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.base.display import date_text
 from facechain.media.verdict.sentence_formatting import sentence
 
-from .answer import USUAL_STEPS, Answer, explain_other_network, remedy
-from .evidence_checks import verdict_lines
+from .answer import USUAL_STEPS, Answer, explain_other_network, remedy, verdict_lines
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.verify_absence import JudgedAbsence

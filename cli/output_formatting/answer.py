@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.cli.common.output import emit_report, facts, say
+from facechain.cli.common.output import columns, emit_report, facts, say
 from facechain.cli.terminal_text import next_lines
 from facechain.client.auditing.trust.untrusted_chain import confirm_network_step
 from facechain.consensus.audit.combine_registrations import Result
@@ -30,6 +30,7 @@ from facechain.consensus.base.steps import Step
 from facechain.media.files.image_finder import SHOWN_MAX, join_names
 
 if TYPE_CHECKING:
+    from facechain.consensus.audit.evidence_verification import Layer, Verdict
     from facechain.consensus.audit.judgement import OtherNetwork
 
 type Row = tuple[str, object]
@@ -162,3 +163,16 @@ def remedy(reasons: Sequence[Reason], *, is_trusted: bool) -> Step | None:
             needs_option = reason.cause is Cause.UNVOUCHED and not is_trusted
             return Step(reason.remedy, ", with --trust-network" if needs_option else "")
     return None
+
+
+def verdict_lines(verdict: Verdict) -> list[str]:
+    """Return a table of the checks that an audit ran on the evidence, with the result of each."""
+    rows = [(check.name, check.status.value, _check_detail(check)) for check in verdict.layers]
+    return columns(("CHECK", "RESULT", "DETAILS"), rows)
+
+
+def _check_detail(check: Layer) -> str:
+    from facechain.consensus.audit.evidence_verification import Status
+
+    is_position = check.name == "record" and check.status is Status.PASSED
+    return f"{check.detail}, counted from 0" if is_position else check.detail

@@ -22,8 +22,8 @@ from .answer import (
     explain_other_network,
     offline_line,
     remedy,
+    verdict_lines,
 )
-from .evidence_checks import verdict_lines
 from .model_rows import NONE, model_rows
 from .registration_rows import privacy_cautions, registration_rows, unconfirmed_network
 from .short_texts import author_text
