@@ -1,7 +1,8 @@
 """`facechain compliance` checks a registered batch against the EU's Code of Practice on marking AI content."""
 
+import textwrap
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -19,13 +20,16 @@ from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.trusted_network import node_client
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.errors import ExitCode
-from facechain.cli.output_formatting.compliance import compliance_lines
 from facechain.client.compliance import SAMPLE_IMAGES
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 if TYPE_CHECKING:
+    from facechain.client.compliance.report import Compliance
     from facechain.media.marks.facts.trust_lists import TrustLists
     from facechain.system.data_dir import DataDir
+
+COLUMNS: Final = 100
+INDENT: Final = " " * 7
 
 
 @click.command(
@@ -98,5 +102,34 @@ def compliance(
             tsa_roots=trust_lists.time_stamps,
             trustmarks=TrustMarkReader(trustmark_models, notes_at_end()),
         )
-    emit(report.to_json(), as_json=as_json, lines=compliance_lines(report))
+    emit(report.to_json(), as_json=as_json, lines=_compliance_lines(report))
     return ExitCode.FAILED if report.missing else ExitCode.OK
+
+
+def _compliance_lines(report: Compliance) -> list[str]:
+    """Return a report on compliance with the EU's Code of Practice on AI-generated content, as text lines.
+
+    The overall verdict comes first. Each measure (requirement) of the Code follows, with whether it is met,
+    the evidence, and a command that demonstrates it.
+    """
+    names = [f"{row.name}{' (optional)' * row.is_optional}" for row in report.measures]
+    width = max(map(len, names))
+    lines = [*_wrapped(report.verdict, ""), ""]
+    for row, name in zip(report.measures, names, strict=True):
+        lines.append(
+            f"{row.number:{len(INDENT)}}{name:{width}}  {row.state}{', trial only' * bool(row.trial)}"
+        )
+        lines += [
+            line for text in (row.by, row.trial, _command(row.command)) for line in _wrapped(text, INDENT)
+        ]
+    return lines
+
+
+def _command(command: str) -> str:
+    return f"In a checkout of facechain's source: {command}" if command.startswith("make ") else command
+
+
+def _wrapped(text: str, indent: str) -> list[str]:
+    return textwrap.wrap(
+        text, COLUMNS, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False
+    )
