@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 from click.core import ParameterSource
@@ -10,20 +10,23 @@ from click.core import ParameterSource
 from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.generator_options import PRINTED
 from facechain.cli.common.options import LongNameOption, examples, folder_option, json_option, path_option
-from facechain.cli.common.output import emit, say_warning
+from facechain.cli.common.output import columns, emit, facts, plain, say_warning
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.clusters import clustering_result, comparison_result
+from facechain.consensus.base.display import counted
+from facechain.media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE, MEDOIDS_FILE
 
 if TYPE_CHECKING:
-    from facechain.gan.producing.clusters.clustering import ClusteringOptions
+    from facechain.gan.producing.clusters.clustering import Clustering, ClusteringOptions
+    from facechain.gan.producing.clusters.share_comparison import ShareComparison
     from facechain.gan.producing.clusters.stored_images import StoredImages
 
 _FOR_NEW_CLUSTERS = (
     *("clusters", "cluster_by", "components", "umap"),
     *("k_min_cluster_size", "small_clusters", "cluster_backend", "seed"),
 )
+SHARES_SHOWN: Final = 12
 
 
 @click.command(
@@ -115,7 +118,7 @@ def cluster(
     source = before[-1].label if before else None
     record = clustering_record(result, options, source, shape=faces.images.shape[1:3])
     write_stages(out, extend(before, record), stored.verdict())
-    content, lines = clustering_result(result, out, digest, seed=parse_seed(seed))
+    content, lines = _clustering_result(result, out, digest, seed=parse_seed(seed))
     emit(content, as_json=as_json, lines=lines)
 
 
@@ -137,7 +140,7 @@ def _sort_into(folder: Path, images: Path, out: Path, options: ClusteringOptions
     with progress_bar(len(stored.faces), "cluster") as advance:
         comparison = compare_shares(earlier, stored, options, advance=advance)
     comparison.write(out)
-    content, lines = comparison_result(comparison, out)
+    content, lines = _comparison_result(comparison, out)
     emit(content, as_json=as_json, lines=lines)
     _warn_of_missing_faces(comparison.without_face or 0, len(stored.faces))
     for warning in comparison.warnings:
@@ -157,3 +160,85 @@ def _open_images(images: Path) -> StoredImages:
 def _warn_of_missing_faces(missing: int, total: int) -> None:
     if missing:
         say_warning(f"no face was found in {missing} of the {total} images")
+
+
+def _clustering_result(
+    result: Clustering, out: Path, digest: bytes, *, seed: bytes
+) -> tuple[dict[str, object], list[str]]:
+    """Return the figures of a new clustering, which was written to `out` and whose model has the hash `digest`."""
+    from facechain.gan.producing.clusters.descriptions import describe_clusters
+    from facechain.gan.producing.clusters.image_features import FaceFraming
+    from facechain.gan.producing.clusters.quality import measure_quality
+
+    content: dict[str, object] = {
+        "out": str(out),
+        "images": len(result.labels),
+        "withheld": len(result.labels) - int(result.sizes.sum()),
+        "clusters": len(result.centroids),
+        "feature_space": result.feature_space,
+        **({"framing": result.framing, "without_face": result.without_face} if result.framing else {}),
+        "smallest": int(result.sizes.min()),
+        "largest": int(result.sizes.max()),
+        "variance_kept": round(result.explained, 4),
+        **measure_quality(result, seed=seed).to_json(),
+        "model_sha256": digest.hex(),
+    }
+    shown = content | {"representatives": f"{out / CLUSTER_DESCRIPTIONS_FILE}, {out / MEDOIDS_FILE}"}
+    if result.framing is not FaceFraming.DETECT:  # no detector looked; scripts still get their number
+        shown.pop("without_face", None)
+    labels = {name: name.replace("_", " ") for name in shown} | {"withheld": "dropped"}
+    lines = facts((labels[name], plain(value)) for name, value in shown.items() if value is not None)
+    if descriptions := describe_clusters(result):
+        content["descriptions"] = rows = descriptions.to_json()
+        lines += ["", *columns(list(rows[0]), [[str(cell) for cell in row.values()] for row in rows])]
+    return content, lines
+
+
+def _comparison_result(comparison: ShareComparison, out: Path) -> tuple[dict[str, object], list[str]]:
+    """Return how two sets share the same clusters. The text has only the clusters in which they differ most."""
+    from facechain.gan.producing.clusters.files import SHARES_CHART, SHARES_FILE
+
+    earlier, rows, count = comparison.earlier, comparison.rows(), len(comparison.labels)
+    difference, by_chance = comparison.difference, comparison.chance_difference
+    empty = sum(not row["images"] for row in rows)
+    content: dict[str, object] = {
+        "out": str(out),
+        "from": str(earlier.folder),
+        "images": count,
+        "earlier_images": int(earlier.sizes.sum()),
+        "clusters": len(rows),
+        "empty_clusters": empty,
+        "feature_space": earlier.feature_space,
+        "without_face": comparison.without_face,
+        "difference": round(difference, 4),
+        "difference_by_chance": round(by_chance, 4),
+        "shares": rows,
+        "model_sha256": earlier.digest.hex(),
+        "warnings": list(comparison.warnings),
+    }
+    summary = (
+        (
+            "difference",
+            f"{difference:.1%} of the images would have to change cluster for the shares to agree",
+        ),
+        ("by chance", f"{by_chance:.1%}, for two random parts of one set"),
+        ("empty clusters", f"{empty:,}"),
+        ("all shares", f"{out / SHARES_FILE}, {out / SHARES_CHART}"),
+    )
+    largest = sorted(rows, key=lambda row: -abs(row["share"] - row["earlier_share"]))[:SHARES_SHOWN]
+    table = (
+        (
+            str(row["cluster"]),
+            *(f"{row[f'{side}share']:.1%} ({row[f'{side}images']:,})" for side in ("earlier_", "")),
+            f"{100 * (row['share'] - row['earlier_share']):+.1f}",
+        )
+        for row in largest
+    )
+    lines = [
+        f"SORTED: {counted(count, 'image')} into the {len(rows):,} clusters of {earlier.folder}",
+        *facts(summary),
+        "",
+        *([f"the {len(largest)} clusters that differ most"] if len(largest) < len(rows) else []),
+        *columns(("cluster", "earlier images", "these images", "percentage points"), table),
+    ]
+    return content, lines
