@@ -1,15 +1,17 @@
-"""Options that choose the certificate and key with which C2PA manifests are signed.
+"""Options that name the certificates for C2PA manifests: the signer's, and those of trusted authorities.
 
-The key is in a file, or is held by an external signing command. The default is the self-issued trial
+The signer's key is in a file, or is held by an external signing command. The default is the self-issued trial
 certificate that `facechain certificate new` saves in the data directory, or else the one that the node's
 settings name.
 """
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -18,7 +20,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.system.command_lines import split_words
 from facechain.system.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 
-from .options import add_options, bundle_options, file_option, list_option
+from .options import ListOption, add_options, bundle_options, file_option, list_option
 
 if TYPE_CHECKING:
     from facechain.media.marks.manifest_builder import Origin
@@ -175,3 +177,36 @@ def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
             ),
         )
     return folder / CHAIN_FILE, folder / KEY_FILE
+
+
+def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options that name the certificate authorities trusted for C2PA manifests.
+
+    `--trust` is for signatures, and `--tsa-trust` for time stamps. The command receives both as `trust_lists:
+    TrustLists`. It must also have `--data-dir`, because the defaults come from the data directory's settings.
+    """
+
+    @wraps(command)
+    def run(*, trust: tuple[Path, ...], tsa_trust: tuple[Path, ...], **given: Any) -> object:
+        from facechain.media.marks.facts.trust_lists import load_trust_lists
+        from facechain.node.settings.config import trust_list_files
+
+        signers, time_stamps = trust_list_files(given["data_dir"], os.environ)
+        return command(**given, trust_lists=load_trust_lists(trust or signers, tsa_trust or time_stamps))
+
+    with_time_stamps = file_option(
+        "--tsa-trust",
+        cls=ListOption,
+        exists=True,
+        metavar="FILE",
+        help="PEM certificates of the authorities that you trust for timestamps only. Repeatable.  [default: the "
+        "c2pa_tsa_trust setting]",
+    )(run)
+    return file_option(
+        "--trust",
+        cls=ListOption,
+        exists=True,
+        metavar="FILE",
+        help="PEM certificates of the authorities whose signers you trust. Repeatable.  [default: the c2pa_trust "
+        "setting]",
+    )(with_time_stamps)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from facechain.cli.common.certificate_options import trust_lists_option
 from facechain.cli.common.hexadecimal import batch_id_of, read_hash
 from facechain.cli.common.options import (
     api_option,
@@ -16,7 +17,6 @@ from facechain.cli.common.options import (
     trust_network_option,
 )
 from facechain.cli.common.output import emit, notes_at_end
-from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.trusted_network import node_client
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.errors import ExitCode

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from facechain.cli.common.certificate_options import trust_lists_option
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit_report, notes_at_end, say, say_left_out, show, show_fitted
 from facechain.cli.common.path_types import PathType
-from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.output_formatting.marks import marks_lines

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from facechain.cli.common.certificate_options import trust_lists_option
 from facechain.cli.common.options import (
     api_option,
     data_dir_option,
@@ -18,7 +19,6 @@ from facechain.cli.common.output import notes_at_end, say, say_left_out, show, s
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.regeneration import regenerate_choice, regenerate_flags
-from facechain.cli.common.trusted_certificate_options import trust_lists_option
 from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.common.watermark_options import trustmark_models_option
 from facechain.cli.help_pages import USUAL, SectionedCommand
