@@ -19,8 +19,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.media.watermark.trustmark_reader import TrustMarkReader
 from facechain.system.install_advice import install_advice
 
-from .generator_choice import generator_option
-from .generator_options import device_option
+from .generator_options import device_option, generator_option
 from .options import add_options, bundle_options
 from .output import say
 from .watermark_options import trustmark_models_option

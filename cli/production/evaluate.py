@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from facechain.cli.common.generator_choice import generator_option
 from facechain.cli.common.generator_options import (
     device_option,
     evaluation_holdout_option,
+    generator_option,
     load_faces,
     resnet_weights_option,
 )

@@ -6,8 +6,7 @@ from typing import Final
 
 import click
 
-from facechain.cli.common.generator_choice import generator_choice_options
-from facechain.cli.common.generator_options import PRINTED, seed_option
+from facechain.cli.common.generator_options import PRINTED, generator_choice_options, seed_option
 from facechain.cli.common.options import bundle_options, examples, json_option, path_option
 from facechain.cli.common.output import emit_report, facts
 from facechain.cli.common.progress import bars

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.generator_choice import is_given
-from facechain.cli.common.generator_options import device_option, load_faces
+from facechain.cli.common.generator_options import device_option, is_given, load_faces
 from facechain.cli.common.options import (
     LongNameOption,
     add_options,
