@@ -283,7 +283,7 @@ def unnamed_api() -> str:
 
 
 class Wait(IntEnum):
-    """The value of `--wait final`. It counts as one confirmation, and the module `final_wait` waits for the rest."""
+    """The value of `--wait final`. It counts as one confirmation, and `await_checkpoint` waits for the rest."""
 
     FINAL = 1
 

@@ -1,5 +1,6 @@
-"""Submits a batch of images to a node and reports the progress, for the commands `submit` and `produce`."""
+"""Submits a batch of images to a node, reports the progress and waits for finality, for `submit` and `produce`."""
 
+import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -7,22 +8,24 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from facechain.cli.errors import ARGUMENTS, CommandError, UsageError, changed_command
-from facechain.consensus.base.steps import Step
+from facechain.consensus.base.display import duration_text
+from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.media.dataset.published_model import RISKS, PublishedModel
 from facechain.node.settings.known_network import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
-from .output import facts, say, say_left_out, say_warning
+from .output import facts, say, say_detail, say_left_out, say_warning
 from .progress import Progress, bars
 from .questions import advising_commands, require_yes
 
 if TYPE_CHECKING:
+    from facechain.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.likely_mistakes import LikelyMistake
@@ -35,6 +38,7 @@ if TYPE_CHECKING:
     from facechain.system.data_dir import DataDir
 
 ROWS_ON_SCREEN = 15
+_RESUME: Final = Step("run ", Command("facechain submit --resume --wait final"), kind=StepKind.RESUMES)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -307,3 +311,62 @@ class SubmissionReporter:
                 f"note: only this node and its mirrors will serve {upload.not_shared} of the files, because those files exceed 4 MiB"
             )
         return receipt
+
+
+def await_final(
+    target: SubmissionTarget,
+    receipts: Iterable[SubmissionReceipt],
+    *,
+    all_blocks: bool = False,
+    is_quiet: bool = False,
+) -> None:
+    """Wait until the batches are final. With `all_blocks`, also wait for the chain's other recent registrations."""
+    ids = [part.id for receipt in receipts for part in receipt.parts if part.id is not None]
+    await_checkpoint(target, ids, all_blocks=all_blocks, is_quiet=is_quiet, resume=_RESUME)
+
+
+def await_checkpoint(
+    target: SubmissionTarget,
+    statements: Sequence[bytes],
+    *,
+    height: int = 0,
+    all_blocks: bool = False,
+    is_quiet: bool = False,
+    resume: Step | None = None,
+) -> None:
+    """Wait as `wait_until_final` does, and report on stderr why that may take long, and when it has ended."""
+    from facechain.client.submitting.finality import wait_until_final
+    from facechain.client.witnessing.overdue import explain_overdue
+
+    if not is_quiet:
+        say_detail("waiting for a checkpoint, which can take several minutes")
+
+    def note_delay(spacing_ms: int, block: int, blocks_left: int) -> None:
+        say(
+            f"note: this may take a while. Witnesses will not vote early for block {block}, so it will become "
+            f"final at the next regular checkpoint, in about {duration_text(blocks_left * spacing_ms / 1_000)} "
+            f"({blocks_left} blocks)."
+        )
+
+    async def wait(client: NodeApi) -> int:
+        async def warn(checkpoints: Checkpoints, overdue: Overdue) -> None:
+            found, advice = await explain_overdue(client, target.data_dir, checkpoints, overdue)
+            say_warning(f"{found}; {advice}")
+
+        deadline = asyncio.get_running_loop().time() + target.timeout
+        return await wait_until_final(
+            client,
+            statements,
+            timeout_seconds=target.timeout,
+            height=height,
+            all_blocks=all_blocks,
+            resume=resume,
+            on_overdue=warn,
+            on_delay=None
+            if is_quiet
+            else partial(note_delay, (await client.until(deadline).params()).spacing_ms),
+        )
+
+    final = target.ask(wait)
+    if not is_quiet:
+        say(f"final: proofs up to block {final} can now be verified on other machines")

@@ -15,14 +15,13 @@ from facechain.consensus.base.steps import Plan, Step
 from facechain.media.dataset.link import is_web_address
 from facechain.node.settings.known_network import known_network
 
-from .final_wait import await_checkpoint
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key, usual_key
 from .options import Wait, bundle_options, signing_options, usual_key_option
 from .output import emit, facts, say, say_warning, show_fitted
 from .progress import bars
 from .questions import can_ask, require_yes
-from .submit_image_batch import SubmissionTarget
+from .submit_image_batch import SubmissionTarget, await_checkpoint
 
 if TYPE_CHECKING:
     from facechain.client.base.admin_approval_counts import Approvals

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info
 from facechain.cli.common.options import (
     Wait,
@@ -18,6 +17,7 @@ from facechain.cli.common.questions import advising_commands
 from facechain.cli.common.stop_signals import until_stopped
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
+    await_final,
     read_predecessor,
     submit_request,
     warn_and_ask,

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.options import Wait, add_options, bundle_options, duration_seconds
 from facechain.cli.common.output import emit, say
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
+    await_final,
     for_target,
     open_author,
 )

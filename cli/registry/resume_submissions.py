@@ -6,13 +6,17 @@ from dataclasses import asdict, replace
 from functools import cache, partial
 from typing import Any
 
-from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import Wait, is_default
 from facechain.cli.common.output import emit, say, say_detail, say_error, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import spell_options
-from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
+from facechain.cli.common.submit_image_batch import (
+    SubmissionReporter,
+    SubmissionTarget,
+    await_final,
+    open_author,
+)
 from facechain.cli.errors import CommandError, UnreachableError, UsageError, describe
 from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.client.administering.lost_decisions import LostDecision, find_lost_decisions

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from facechain.cli.common.declared_model_options import model_options
-from facechain.cli.common.final_wait import await_final
 from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info, usual_key
 from facechain.cli.common.options import (
     ListOption,
@@ -32,6 +31,7 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import advising_commands, yes_option
 from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
+    await_final,
     for_target,
     in_this_thread,
     listing_rows,
