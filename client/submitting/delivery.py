@@ -2,12 +2,16 @@
 
 These are the steps 5 to 8 of `Submitter.send`. A resumed batch and a marking client's batch begin here. Every step
 can be repeated, so an interrupted delivery is continued by running it again.
+
+The registration is also noted in the folder that `facechain produce` wrote, so that a recipient can check it.
 """
 
 import asyncio
+import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
@@ -23,23 +27,30 @@ from facechain.client.submitting.checks.fixed_details import (
 )
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import RESUME_COMMAND
-from facechain.client.submitting.publication import (
-    already_public,
-    already_public_warnings,
-)
 from facechain.client.submitting.removals.shared_images import removed_images
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
+from facechain.consensus.base.bounded_json import parse_json
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.card import add_registration, set_title
 from facechain.media.dataset.folder_listing import counted_images
+from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE, REGISTRATION_FILE
+from facechain.media.dataset.registration_file import (
+    FORMAT,
+    FolderRegistration,
+    read_registration,
+    write_registration,
+)
+from facechain.system.errors import FileRejected
 
 from .batch_parts import registered_parts
 from .batch_upload import BatchUpload
-from .folder_registration import note_registration
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .predecessor import UnknownPredecessorError, with_predecessor
 from .prepared_batch import PreparedBatch, prepare_batch
+from .publication import already_public, already_public_warnings
 from .receipts import SubmissionReceipt
 from .reuse import more_public_batch, reusable
 from .statement_sender import StatementSender
@@ -245,7 +256,7 @@ def _save_receipt(upload: BatchUpload, *, is_finished: bool) -> SubmissionReceip
     batch.saved.keep_receipt(receipt.to_json() | former)
     BatchIndex(batch.outbox).refresh(batch.saved)
     folder = batch.draft.folder if upload.folder is None else upload.folder.path
-    warnings = [] if folder is None else note_registration(folder, batch.saved, receipt, batch.genesis.name)
+    warnings = [] if folder is None else _note_registration(folder, batch.saved, receipt, batch.genesis.name)
     return replace(receipt, warnings=(*receipt.warnings, *warnings))
 
 
@@ -307,3 +318,67 @@ def add_resume_advice(error: ClientError) -> ClientError:
             *(step for step in error.steps if not step.kind & (StepKind.REPEATS | StepKind.RESUMES))
         )
     return error
+
+
+def _note_registration(
+    folder: Path, saved: OutboxBatch, receipt: SubmissionReceipt, network_name: str
+) -> list[str]:
+    """Write `registration.json` and complete the card, once a node has all parts. Return a warning if that fails.
+
+    Archives and plain folders are left alone, and so is a folder that now holds another batch. A
+    `registration.json` of the user's own is kept, with a warning.
+    """
+    parts, draft = tuple(part.id for part in receipt.parts if part.id is not None), saved.draft()
+    try:
+        if receipt.batch is None or not _holds(folder, saved):
+            return []
+        registration = FolderRegistration(
+            network_id=receipt.network,
+            network_name=network_name,
+            author=receipt.author,
+            batch=receipt.batch,
+            parts=parts,
+        )
+        warnings = _write_unless_foreign(folder, registration)
+        is_published = draft.publication is Publication.PUBLISHED
+        add_registration(folder, registration, is_published=is_published, is_generated=draft.micro_batch > 0)
+        key = f"key {receipt.author.hex()}"
+        set_title(folder, receipt.title, f"{receipt.author_name} ({key})" if receipt.author_name else key)
+    except (OSError, FileRejected) as error:
+        return [f"cannot write the batch's id to {folder}: {error}"]
+    return warnings
+
+
+def _write_unless_foreign(folder: Path, registration: FolderRegistration) -> list[str]:
+    path = folder / REGISTRATION_FILE
+    try:
+        found = read_registration(folder)
+        is_foreign = found is None and os.path.lexists(path) and path.lstat().st_size > 0
+    except FileRejected:
+        found, is_foreign = None, not _is_damaged_registration(path)
+    if is_foreign:
+        warning = (
+            f"{path} was left as it is because this version of facechain does not recognise it. To record "
+            "the batch's id there for recipients, rename the file and submit the folder again"
+        )
+        return [warning]
+    if found != registration:
+        write_registration(folder, registration)
+    return []
+
+
+def _is_damaged_registration(path: Path) -> bool:
+    """Tell a damaged file of facechain's from one that only mentions its format, or has a later one."""
+    data = path.read_bytes()
+    with suppress(ValueError, RecursionError):
+        return isinstance(content := parse_json(data), dict) and content.get("format") == FORMAT
+    return f'"format":"{FORMAT}"'.encode() in data
+
+
+def _holds(folder: Path, saved: OutboxBatch) -> bool:
+    if not all((folder / name).is_file() for name in (BATCH_FILE, MANIFEST_FILE, RECORDS_FILE)):
+        return False
+    draft = saved.draft()
+    if draft.is_encrypted:  # its records have the hashes of the encrypted files
+        return sha256((folder / MANIFEST_FILE).read_bytes()) == draft.manifest_hash
+    return (folder / RECORDS_FILE).read_bytes() == saved.records().packed
