@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -30,20 +30,32 @@ from facechain.cli.common.regeneration import (
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
-from facechain.cli.output_formatting.absence_proof import absence_answer, absence_json
+from facechain.cli.output_formatting.answer import (
+    USUAL_STEPS,
+    Answer,
+    explain_other_network,
+    remedy,
+    verdict_lines,
+)
 from facechain.cli.output_formatting.audit import audit_answer, other_image_answer
 from facechain.client.auditing.image.audit import Audit
+from facechain.client.auditing.image.evidence_json import checks_json, reasons_json
 from facechain.client.auditing.image.image_reading import open_image
 from facechain.client.auditing.trust.trust_store import trust_store
 from facechain.client.base.asyncio_bridge import run_offline
 from facechain.client.base.hash_parsing import hash_unless_file
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.base.display import date_text
 from facechain.consensus.base.steps import Command, Step
+from facechain.media.verdict.sentence_formatting import sentence
 
 from .data_set_options import exact_choice, exact_option, expected_batch, subset_option
 from .next_commands import PROOF_SUFFIX, NextCommands
 
 if TYPE_CHECKING:
     from facechain.client.auditing.data_set.auditor import Auditor
+    from facechain.consensus.audit.verify_absence import JudgedAbsence
     from facechain.system.data_dir import DataDir
 
     from .audit_output import AuditOutput
@@ -305,8 +317,8 @@ def _verify_image(
         content = {**result.judgement_json(), "network_trusted": result.network_trusted, **claim.to_json()}
         answer, verdict = audit_answer(result, is_offline=True), claim.verdict
     else:
-        content = {**absence_json(result), "network_trusted": named is not None}
-        answer, verdict = absence_answer(result, is_trusted=named is not None), result.verdict
+        content = {**_absence_json(result), "network_trusted": named is not None}
+        answer, verdict = _absence_answer(result, is_trusted=named is not None), result.verdict
     # A bare hash that does not fit a proof of absence may be the SHA-256 of the very image that the proof is about.
     if isinstance(result, Audit) or isinstance(subject, Path):
         is_hash = isinstance(subject, str)
@@ -329,3 +341,39 @@ def _verify_result(
     answer = result_answer(checked)
     answer.emit(result_json(checked), as_json=as_json, verbose=False)
     return answer.exit_code
+
+
+def _absence_json(found: JudgedAbsence) -> dict[str, Any]:
+    """Return the result of checking a proof that an image is not registered, as the object that --json prints."""
+    return {
+        "result": found.result.value,
+        "headline": found.headline,
+        "reasons": reasons_json(found.reasons),
+        "pixel_hash": found.pixel_hash.hex(),
+        "height": found.height,
+        "block": found.block_hash.hex(),
+        "as_of_ms": found.time_ms,
+        "vouched_by": None if found.voucher is None else found.voucher.value,
+        **checks_json(found.verdict),
+    }
+
+
+def _absence_text(absence: JudgedAbsence) -> str:
+    """Say for people what a proof of absence shows. The JSON keeps the released wording of `headline`."""
+    is_bare_hash = any(reason.cause is Cause.PIXEL_HASH_ONLY for reason in absence.reasons)
+    if absence.result is not Result.NOT_FOUND or is_bare_hash:
+        return absence.headline
+    return f"the proof shows that these pixels are not registered up to block {absence.height}"
+
+
+def _absence_answer(found: JudgedAbsence, *, is_trusted: bool) -> Answer:
+    """Return the answer about a checked proof that an image is not registered."""
+    as_of = f"The proof is as of {date_text(found.time_ms)}. It does not cover later registrations."
+    answer = Answer(
+        result=found.result,
+        headline=_absence_text(found),
+        notes=[*(sentence(reason.text) for reason in found.reasons), as_of],
+        step=remedy(found.reasons, is_trusted=is_trusted) or USUAL_STEPS.get(found.result),
+        details=verdict_lines(found.verdict),
+    )
+    return explain_other_network(answer, found.other_network)
