@@ -1,11 +1,22 @@
-"""The options that `submit` and `produce` share for naming a batch and for printing its receipt."""
+"""The options that `submit`, `produce` and `mark` share for describing images and their model, and for a receipt."""
+
+import hashlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
+from facechain.cli.errors import UsageError
+from facechain.client.base.hash_parsing import hash_unless_file
 from facechain.media.dataset.title import TITLE_CHARACTERS_MAX, checked_title
 from facechain.media.disclosure import Disclosure, read_disclosures
 
-from .options import ListOption
+from .options import ListOption, add_options, bundle_options
+from .path_types import PATH_OR_TEXT
+
+if TYPE_CHECKING:
+    from facechain.media.marks.generator_model import Model
 
 
 def _title(_context: click.Context, _option: click.Parameter, text: str | None) -> str | None:
@@ -43,3 +54,40 @@ replaces_option = click.option(
 verbose_receipt_option = click.option(
     "--verbose", "-v", is_flag=True, help="Show all details, such as the id of each stage and part."
 )
+
+
+def model_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add `--model`, `--model-version` and `--model-weights`, passed to the command as `model: Model | None`."""
+    return add_options(
+        bundle_options("model", _model)(command),
+        click.option("--model", metavar="NAME", help="Name of the model that generated the images."),
+        click.option("--model-version", metavar="TEXT", help="The model's version."),
+        click.option(
+            "--model-weights",
+            metavar="FILE|HASH",
+            type=PATH_OR_TEXT,
+            help="The model's weights file, or its SHA-256 hash.",
+        ),
+    )
+
+
+def weights_hash(option: str, given: str) -> bytes:
+    """Return the SHA-256 of a model's weights. `given` is either that hash in hex or the path of the weights."""
+    digest = hash_unless_file(given)
+    if digest is not None:
+        return digest
+    if not Path(given).is_file():
+        raise UsageError(f"{option} must be an existing file or a SHA-256 of 64 hex digits, not {given!r}")
+    with Path(given).open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
+
+
+def _model(*, model: str | None, model_version: str | None, model_weights: str | None) -> Model | None:
+    if model is None:
+        if model_version is not None or model_weights is not None:
+            raise UsageError("--model-version and --model-weights need the model's name: add --model NAME")
+        return None
+    from facechain.media.marks.generator_model import Model
+
+    weights = None if model_weights is None else weights_hash("--model-weights", model_weights)
+    return Model(name=model, version=model_version, weights=weights)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
-from facechain.cli.common.declared_model_options import model_options, weights_hash
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
@@ -15,7 +14,7 @@ from facechain.cli.common.output import emit, say, say_left_out
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import advising_commands
-from facechain.cli.common.submit_options import disclose_option
+from facechain.cli.common.submit_options import disclose_option, model_options, weights_hash
 from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
 from facechain.cli.help_pages import USUAL

@@ -10,7 +10,6 @@ import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.clustering_options import clustering_options
-from facechain.cli.common.declared_model_options import model_options
 from facechain.cli.common.generator_options import PRINTED, generator_choice_options, is_given, seed_option
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import (
@@ -35,6 +34,7 @@ from facechain.cli.common.submit_image_batch import (
 )
 from facechain.cli.common.submit_options import (
     disclose_option,
+    model_options,
     replaces_option,
     title_option,
     verbose_receipt_option,

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from facechain.cli.common.declared_model_options import model_options
 from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info, usual_key
 from facechain.cli.common.options import (
     ListOption,
@@ -43,6 +42,7 @@ from facechain.cli.common.submit_image_batch import (
 )
 from facechain.cli.common.submit_options import (
     disclose_option,
+    model_options,
     replaces_option,
     title_option,
     verbose_receipt_option,
