@@ -24,12 +24,11 @@ from facechain.system.signals import uninterrupted
 
 from . import face_producer, status_tables
 from .control_nodes import ANY_PORT, WITNESS, TrialNetwork
-from .create import UNSET, WALLET_KEYS, is_exported
+from .create import DEFAULT_DEGREE, UNSET, WALLET_KEYS, Topology, is_exported
 from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .fork_detection import branches_of
 from .process import facechain_command, interrupt_on_termination, run_if_killed
 from .state_file import NODE_PREFIX, NetworkRecord, node_names
-from .topology import DEFAULT_DEGREE, Topology
 
 if TYPE_CHECKING:
     from .node_status import NodeSnapshot

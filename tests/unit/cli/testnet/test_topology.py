@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from facechain.cli.testnet.topology import Link, Topology, links
+from facechain.cli.testnet.create import Link, Topology, links
 
 
 def reached(found: frozenset[Link], nodes: int) -> set[int]:
