@@ -28,7 +28,7 @@ from facechain.cli.errors import RefusedError, UsageError
 from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
-    from facechain.client.administering.administrator_replacement import RotationNames
+    from facechain.client.administering.proof_reach import RotationNames
     from facechain.node.keys.keystore import KeyInfo, Keystore
     from facechain.system.data_dir import DataDir
 
@@ -312,7 +312,7 @@ def rotate(
 
 def _rotation_names(new_key: str, signing: Signing) -> RotationNames:
     """Collect the key names and the options that the user typed, for the commands in the advice."""
-    from facechain.client.administering.administrator_replacement import RotationNames
+    from facechain.client.administering.proof_reach import RotationNames
     from facechain.client.base.node_url import without_credentials
 
     def typed(parameter: str, value: object) -> tuple[str, ...]:

@@ -24,8 +24,7 @@ from facechain.node.settings.quorum_advice import (
     revoke_stolen_command,
 )
 
-from .administrator_replacement import RotationNames, replacement_advice
-from .proof_reach import LIMIT_ADVICE, limit_warning
+from .proof_reach import LIMIT_ADVICE, RotationNames, limit_warning, replacement_advice
 from .stolen_key import roles_since
 
 if TYPE_CHECKING:
