@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.confusable_key_names import check_approval, note_with_name
 from facechain.cli.common.hexadecimal import read_hash
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import (
@@ -26,7 +25,11 @@ from facechain.cli.common.trusted_network import trusted_network
 from facechain.cli.errors import ExitCode, RefusedError, UsageError, changed_command
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.client.auditing.trust.trust_store import TrustStore
-from facechain.client.submitting.confusable_key_names import role_for_name
+from facechain.client.submitting.confusable_key_names import (
+    check_proposed_name,
+    note_with_key_name,
+    role_for_name,
+)
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.system.files.synced import sync_output
@@ -117,6 +120,7 @@ def propose(
     administrators or fewer requires confirmation or --yes.
     """
     from facechain.client.administering.role_checks import check_proposal
+    from facechain.client.base.api_tokens import ask_node
     from facechain.consensus.payloads import RoleProposal
 
     if grant == revoke:
@@ -133,9 +137,8 @@ def propose(
         if revoke:
             raise UsageError("--name can be used only with --grant, not with --revoke")
         asked, role_name = role_name, signing.ask(partial(role_for_name, role=role_name, subject=subject_key))
-        note = note_with_name(
-            name, note, role=role_name, subject=subject_key, api=signing.api, data_dir=signing.data_dir
-        )
+        add_name = partial(note_with_key_name, name=name, note=note, role=role_name, subject=subject_key)
+        note = ask_node(signing.api, signing.data_dir, add_name)
         if role_name != asked:
             say(
                 f"note: the key already has the {asked} role, so the name is attached to a grant of the {role_name} role"
@@ -209,12 +212,13 @@ def quorum(*, number: int, note: str, yes: bool, signing: Signing) -> None:
 def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), force: bool = False) -> int:
     """Approve one or more proposals; `facechain role list` shows the ids."""
     from facechain.client.administering import role_checks
+    from facechain.client.base.api_tokens import ask_node
     from facechain.consensus.payloads import RoleApproval
 
     proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]
     for proposal in proposals:
         warn_of(signing.ask(partial(role_checks.check_proposer, proposal=proposal, force=force)))
-        check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
+        ask_node(signing.api, signing.data_dir, partial(check_proposed_name, proposal=proposal))
         warn_of(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
     warn_of(signing.ask(partial(role_checks.check_quorum, approved=proposals)))
     if more:
