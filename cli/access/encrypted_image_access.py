@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.hexadecimal import batch_id_of, read_hash
+from facechain.cli.common.hexadecimal import batch_id_of, hash_or_file, read_hash
 from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key, public_key
 from facechain.cli.common.options import (
     LongNameOption,
@@ -27,7 +27,7 @@ from facechain.node.settings.known_network import known_network
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.decrypting import DecryptionKey
+    from facechain.client.decrypting import DecryptionKey, SavedImages
     from facechain.consensus.payloads import ViewGrant
     from facechain.system.data_dir import DataDir
 
@@ -257,8 +257,8 @@ def show(
     Specify a BATCH by its link or id, or a single IMAGE by its hash or file. Each image is checked against
     its record on the chain.
     """
-    from facechain.cli.common.decrypted_images import fetch_images
     from facechain.client.base.api_tokens import ask_node
+    from facechain.client.decrypting import save_images
 
     if [view_key, content_key, key].count(None) != 2:
         raise UsageError("specify exactly one of --view-key, --content-key and --key")
@@ -276,11 +276,11 @@ def show(
     shown = ask_node(
         api,
         data_dir,
-        lambda client: fetch_images(
-            client, named, opener, out, trusted=trusted, is_whole_batch=is_web_address(subject)
+        lambda client: save_images(
+            client, hash_or_file(named), opener, out, trusted=trusted, is_whole_batch=is_web_address(subject)
         ),
     )
-    emit(shown.to_json(), as_json=as_json, lines=shown.lines())
+    emit(shown.to_json(), as_json=as_json, lines=_saved_lines(shown))
     shown.check()
 
 
@@ -295,3 +295,18 @@ def _content_key(path: Path) -> bytes:
             f"{path} is not a content key: it must be {CONTENT_KEY_BYTES} bytes long, not {size}"
         )
     return secret
+
+
+def _saved_lines(saved: SavedImages) -> list[str]:
+    rows: list[tuple[str, object]] = [
+        ("batch", saved.batch.hex()),
+        ("images", len(saved.files)),
+        ("folder", saved.folder),
+    ]
+    if saved.removed:
+        rows.append(("withdrawn or erased", len(saved.removed)))
+    if saved.missing:
+        rows.append(("not on this node", len(saved.missing)))
+    if saved.faults:
+        rows.append(("damaged", len(saved.faults)))
+    return facts(rows)
