@@ -56,3 +56,14 @@ def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -
     return NodeClient(
         address, network=network, data_dir=data_dir.root, patience_seconds=COMMAND_PATIENCE_SECONDS
     )
+
+
+def network_and_trust_store(
+    trust_network: str | None, data_dir: DataDir
+) -> tuple[bytes | None, trust_store.TrustStore | None]:
+    """Return (id of the network that the user trusts, trust store), or (None, None) if no network is trusted.
+
+    The trust store keeps the checkpoint and the block headers that earlier audits on that network verified.
+    """
+    trusted = trusted_network(trust_network, data_dir)
+    return trusted, trust_store.trust_store(trusted, data_dir)

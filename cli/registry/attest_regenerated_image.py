@@ -1,11 +1,12 @@
 """`facechain attest` regenerates a registered image, and records on the chain that the pixels matched."""
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.audit_one_image import run_audit
+from facechain.cli.common.hexadecimal import hash_or_file
 from facechain.cli.common.options import LongNameOption, examples
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.regeneration import (
@@ -15,12 +16,15 @@ from facechain.cli.common.regeneration import (
     regeneration_options,
 )
 from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.common.trusted_network import network_and_trust_store
 from facechain.cli.errors import CheckFailedError
 from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.client.auditing.image.audit import Audit, audit_hash, audit_image
 from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions
+    from facechain.system.data_dir import DataDir
 
 
 @click.command(
@@ -65,7 +69,7 @@ def attest(
     """
     from facechain.client.auditing.image.attest_reproduction import draft_attestation
 
-    audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
+    audit = _run_audit(str(image), api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)
     found = regenerate_registered(
         provenance, audit.image, regeneration, api=signing.api, data_dir=signing.data_dir
@@ -76,3 +80,20 @@ def attest(
             f"{describe_regeneration(found)}. {explain_difference(found, provenance)}"
         )
     signing.submit("attestation", Kind.ATTESTATION, payload)
+
+
+def _run_audit(subject: str, *, api: str, data_dir: DataDir) -> Audit:
+    """Look up an image on the node at `api`, and verify the node's proof. `subject` is the image's path or hash.
+
+    Raises:
+        CommandError: the subject cannot be read, or the node cannot be reached.
+    """
+    from facechain.client.auditing.image.image_reading import open_image
+    from facechain.client.base.api_tokens import ask_node
+
+    (trusted, store), named = network_and_trust_store(None, data_dir), hash_or_file(subject)
+    if isinstance(named, bytes):
+        return ask_node(api, data_dir, partial(audit_hash, digest=named, trusted=trusted, trust_store=store))
+    return ask_node(
+        api, data_dir, partial(audit_image, image=open_image(named), trusted=trusted, trust_store=store)
+    )

@@ -7,9 +7,13 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.cli.common.audit_one_image import network_and_trust_store
 from facechain.cli.common.output import say
-from facechain.cli.common.trusted_network import is_api_named, node_client, trusted_network
+from facechain.cli.common.trusted_network import (
+    is_api_named,
+    network_and_trust_store,
+    node_client,
+    trusted_network,
+)
 from facechain.cli.errors import UsageError
 from facechain.client.auditing.data_set.audit_options import AuditListener
 from facechain.client.auditing.data_set.subjects import (
