@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-from click.core import ParameterSource
 
 from facechain.cli.common.key_files_and_passphrases import (
     NEW_PASSPHRASE,
@@ -169,8 +168,7 @@ def export(
             advice="back it up with your HSM or KMS tools",
         )
     if keystore.info(name).encrypted and not new_passphrase and new_passphrase_file is None:
-        source = click.get_current_context().get_parameter_source("passphrase_file")
-        is_required = check or source is ParameterSource.COMMANDLINE
+        is_required = check or is_typed("passphrase_file")
         outcome = _check_passphrase(
             keystore, name, Passphrases(file=passphrase_file), is_required=is_required
         )

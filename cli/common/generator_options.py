@@ -8,13 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
-from click.core import ParameterSource
 
 from facechain.gan.producing.messages import Messages
 from facechain.gan.producing.options import BatchOptions
 from facechain.media.portraits.options import PortraitOptions
 
-from .options import LongNameOption, add_options, bundle_options, file_option
+from .options import LongNameOption, add_options, bundle_options, file_option, is_default
 from .output import emit, facts, plain, say, say_detail
 from .path_types import PATH_OR_TEXT
 from .progress import progress_bar
@@ -80,15 +79,10 @@ checkpoint_images_option = click.option(
 _CHOICE_OPTIONS: Final = ("generator", "per_person", "restrictions", "variety", "micro_batch", "seed")
 
 
-def is_given(parameter: str) -> bool:
-    """Return whether the user gave an option of the running command, on the command line or in the environment."""
-    return click.get_current_context().get_parameter_source(parameter) is not ParameterSource.DEFAULT
-
-
 def _choice(*, generator: str | None, micro_batch: int, seed: str | None, **portraits: Any) -> BatchOptions:
     return BatchOptions(
         generator=generator,
-        micro_batch=micro_batch if is_given("micro_batch") else 0,
+        micro_batch=0 if is_default("micro_batch") else micro_batch,
         portraits=PortraitOptions.parse(**portraits),
     ).with_typed_seed(seed)
 

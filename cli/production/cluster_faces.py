@@ -5,11 +5,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
-from click.core import ParameterSource
 
 from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.generator_options import PRINTED
-from facechain.cli.common.options import LongNameOption, examples, folder_option, json_option, path_option
+from facechain.cli.common.options import (
+    LongNameOption,
+    examples,
+    folder_option,
+    is_typed,
+    json_option,
+    path_option,
+)
 from facechain.cli.common.output import columns, emit, facts, plain, say_warning
 from facechain.cli.common.progress import progress_bar
 from facechain.cli.errors import UsageError
@@ -127,9 +133,8 @@ def _sort_into(folder: Path, images: Path, out: Path, options: ClusteringOptions
     from facechain.gan.producing.clusters.earlier_clusters import EarlierClusters
     from facechain.gan.producing.clusters.share_comparison import check_comparison_folder, compare_shares
 
-    context = click.get_current_context()
     for name in _FOR_NEW_CLUSTERS:
-        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+        if is_typed(name):
             raise UsageError(
                 f"--{name.replace('_', '-')} is for new clusters, but --from uses those of {folder}",
                 advice="leave it out",

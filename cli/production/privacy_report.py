@@ -2,18 +2,20 @@
 
 import dataclasses
 from collections.abc import Callable
+from itertools import filterfalse
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.generator_options import device_option, is_given, load_faces
+from facechain.cli.common.generator_options import device_option, load_faces
 from facechain.cli.common.options import (
     LongNameOption,
     add_options,
     data_dir_option,
     examples,
     file_option,
+    is_default,
     json_option,
     path_option,
 )
@@ -267,7 +269,7 @@ def _check_mode(path: Path, *, is_set: bool) -> None:
         raise UsageError(
             f"{path} is not a training run", advice="to check a set of images, add --recognizer FILE.onnx"
         )
-    for name in filter(is_given, _FOR_RUNS if is_set else _FOR_SETS):
+    for name in filterfalse(is_default, _FOR_RUNS if is_set else _FOR_SETS):
         raise UsageError(
             f"--{name.replace('_', '-')} is for {'a training run' if is_set else 'a set, with --recognizer'}",
             advice="leave it out",

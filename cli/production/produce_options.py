@@ -10,7 +10,7 @@ import click
 
 from facechain.cli.common.certificate_options import mark_signer_options, open_marker
 from facechain.cli.common.clustering_options import clustering_options
-from facechain.cli.common.generator_options import PRINTED, generator_choice_options, is_given, seed_option
+from facechain.cli.common.generator_options import PRINTED, generator_choice_options, seed_option
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
 from facechain.cli.common.options import (
     LongNameOption,
@@ -19,6 +19,7 @@ from facechain.cli.common.options import (
     bundle_options,
     data_dir_option,
     file_option,
+    is_default,
     json_option,
     passphrase_file_option,
     path_option,
@@ -69,7 +70,11 @@ def _options(
     *, choice: BatchOptions, count: int, faces: Path | None, watermark: WatermarkChoice, **given: Any
 ) -> BatchOptions:
     return replace(
-        choice, count=count if is_given("count") else 0, reference=faces, watermarks=watermark.open(), **given
+        choice,
+        count=0 if is_default("count") else count,
+        reference=faces,
+        watermarks=watermark.open(),
+        **given,
     )
 
 

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 import click
-from click.core import ParameterSource
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, is_typed, json_option
 from facechain.cli.common.output import columns, emit, say
@@ -104,8 +103,7 @@ def _list_node(address: str) -> str:
 
 def _if_typed(option: str, value: str) -> list[str]:
     """Return an option for a suggested command, if the user gave it on the command line."""
-    source = click.get_current_context().get_parameter_source(option.replace("-", "_"))
-    return [f"--{option}", value] if source is ParameterSource.COMMANDLINE else []
+    return [f"--{option}", value] if is_typed(option.replace("-", "_")) else []
 
 
 def _data_set_lines(entries: Sequence[ListedDataSet], *, with_links: bool) -> list[str]:
