@@ -294,7 +294,7 @@ def evaluate(
     _warn_of_only_answer(only_answer(scores.confusion))
     content = scores_content(scores, chosen, loaded) | _without_copies(faces, chosen, probabilities)
     if as_json:
-        emit_line(content)
+        show_json(content)  # on one line, so that a script can read the last line of output
         return
     emit(content, as_json=False, lines=score_lines(scores, content))
 
@@ -316,11 +316,6 @@ def _without_copies(
     if fresh.all() or not fresh.any() or TRAINING in chosen.usages:
         return {}
     return {"without_training_copies": headline(score(probabilities[fresh], chosen.labels[fresh]))}
-
-
-def emit_line(content: dict[str, Any]) -> None:
-    """Print `content` as JSON on a single line. A script can then read the result from the last line of output."""
-    show_json(content)
 
 
 def _choose(faces: LabelledFaces, usages: tuple[str, ...]) -> LabelledFaces:

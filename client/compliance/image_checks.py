@@ -77,7 +77,6 @@ async def check_image_marks(
     header: BatchHeader,
     *,
     folder: Path | None,
-    roots: bytes = b"",
     trust: TrustLists = NO_TRUST,
     trustmarks: TrustMarkReader,
     originals: Path | None = None,
@@ -86,14 +85,12 @@ async def check_image_marks(
     """Check the C2PA manifest and the watermark of each registered image in `records`, and yield the findings.
 
     The files come from `folder` or from the node; images that neither has are skipped. `originals` is a
-    folder with the same files from before marking. `trust` lists the trusted certificate authorities, and
-    `roots` adds more, as PEM.
+    folder with the same files from before marking. `trust` lists the trusted certificate authorities.
 
     Each image is also saved as a JPEG without metadata, to test whether it can still be traced. If `tracer`
     is given, that object searches for the JPEG and must find its registration. Otherwise the JPEG is
     uploaded, and the node must find the image's manifest.
     """
-    trust = replace(trust, signers=b"\n".join(filter(None, (trust.signers, roots))))
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
     earlier = (
         {}

@@ -13,7 +13,7 @@ from facechain.client.base.hash_parsing import HASH_DIGITS, read_digest
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 from facechain.media.dataset.layout import is_produced_chart
-from facechain.media.files.image_finder import FoundImage, LeftOut, each_image, is_folder_or_archive
+from facechain.media.files.image_finder import FoundImage, each_image, is_folder_or_archive
 
 from .image_reading import AuditedImage, read_image, read_image_file
 
@@ -38,9 +38,7 @@ class AuditInput:
     """A blocking function that returns the image, decoded or not, or the parsed hash. It may raise ClientError."""
 
 
-def each_input(
-    given: AuditSource | Iterable[AuditSource], *, on_left_out: Callable[[LeftOut], object] | None = None
-) -> Iterator[AuditInput]:
+def each_input(given: AuditSource | Iterable[AuditSource]) -> Iterator[AuditInput]:
     """Yield one item for each image or hash to audit, listing the images inside folders and zip archives.
 
     Call an item's `read` before taking the next item, because the zip archive that contains it may be closed
@@ -52,7 +50,7 @@ def each_input(
         elif isinstance(item, bytes):
             yield AuditInput(name=f"image {number}", read=partial(ImageFile, item))
         elif is_folder_or_archive(item):
-            for image in each_image([item], on_left_out=on_left_out, error=BatchRejected):
+            for image in each_image([item], error=BatchRejected):
                 if image.source is not None and is_produced_chart(image.source, image.inside):
                     continue
                 # Saved results of earlier runs contain the path as given, so it is not normalised.
