@@ -18,7 +18,7 @@ from facechain.cli.common.options import (
     key_option,
     passphrase_file_option,
 )
-from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.output import columns, emit, facts, say, say_note
 from facechain.cli.common.submit_statement import Signing, report_decision, report_receipt, statement_options
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.cli.terminal_text import next_lines
@@ -68,7 +68,7 @@ def create(*, height: int | None, signing: Signing) -> None:
             height=height,
             wait=signing.wait,
             timeout_seconds=signing.timeout,
-            on_known=lambda at: say(f"note: the node already has this key's vote for block {at}"),
+            on_known=lambda at: say_note(f"the node already has this key's vote for block {at}"),
         )
     )
     if status is None:

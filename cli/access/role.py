@@ -17,7 +17,7 @@ from facechain.cli.common.options import (
     json_option,
     network_option,
 )
-from facechain.cli.common.output import columns, emit, say, warn_of
+from facechain.cli.common.output import columns, emit, say_note, warn_of
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.questions import can_ask, confirm, yes_option
 from facechain.cli.common.submit_statement import Signing, statement_options
@@ -140,8 +140,8 @@ def propose(
         add_name = partial(note_with_key_name, name=name, note=note, role=role_name, subject=subject_key)
         note = ask_node(signing.api, signing.data_dir, add_name)
         if role_name != asked:
-            say(
-                f"note: the key already has the {asked} role, so the name is attached to a grant of the {role_name} role"
+            say_note(
+                f"the key already has the {asked} role, so the name is attached to a grant of the {role_name} role"
             )
     payload = RoleProposal(
         action=RoleAction[(GRANT if grant else REVOKE).upper()],

@@ -4,7 +4,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.cli.common.failed_files import raise_failures
-from facechain.cli.common.output import emit, say, say_warning
+from facechain.cli.common.output import emit, say, say_note, say_warning
 from facechain.consensus.base.display import counted
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
     emit(content, as_json=as_json, lines=lines)
     for file in report.files:
         for note in file.notes:
-            say(f"note: {file.result}: {note}")
+            say_note(f"{file.result}: {note}")
         for warning in () if file.is_checked else file.warnings:
             say_warning(f"{file.result}: {warning}")
     if report.without_face:
@@ -54,8 +54,8 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
         )
     _warn_of_other_options(report)
     if rewritten := sum(file.is_rewritten for file in report.files):
-        say(
-            f"note: {counted(rewritten, 'earlier result')} changed. Replace any copies that you have published. If "
+        say_note(
+            f"{counted(rewritten, 'earlier result')} changed. Replace any copies that you have published. If "
             "you registered an image whose pixels have now changed, submit it again and retract the earlier "
             "registration."
         )
@@ -71,7 +71,7 @@ def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
     printed = {file.result for file in report.files if not file.is_from_earlier_run}
     for item in folder.visible:
         if out / item.name not in printed:
-            say(f"note: {out / item.name}: {', '.join(_visible(item.kept, item.dropped, item.undecided))}")
+            say_note(f"{out / item.name}: {', '.join(_visible(item.kept, item.dropped, item.undecided))}")
     for warning in report.warnings:
         say_warning(warning)
     for name, problem in folder.problems():

@@ -65,6 +65,11 @@ def say(line: str, *, is_warning: bool = False) -> None:
     _say(line, Priority.WARNING if is_warning else Priority.INFO)
 
 
+def say_note(text: str) -> None:
+    """Print a note on stderr."""
+    say(f"note: {text}")
+
+
 def say_warning(text: str) -> None:
     """Print a warning on stderr, with its label and its priority in the systemd journal."""
     _say(f"warning: {text}", Priority.WARNING)
@@ -106,7 +111,7 @@ def notes_at_end() -> Callable[[str], None]:
     context = click.get_current_context()
 
     def note(line: str) -> None:
-        context.call_on_close(lambda: say(f"note: {line}"))
+        context.call_on_close(lambda: say_note(line))
 
     return note
 

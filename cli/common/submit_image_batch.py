@@ -20,7 +20,7 @@ from facechain.node.settings.known_network import known_network
 
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
-from .output import facts, say, say_detail, say_left_out, say_warning
+from .output import facts, say, say_detail, say_left_out, say_note, say_warning
 from .progress import Progress, bars
 from .questions import advising_commands, require_yes
 
@@ -307,8 +307,8 @@ class SubmissionReporter:
         self._on_receipt(receipt)
         upload = receipt.upload
         if upload.not_shared:
-            say(
-                f"note: only this node and its mirrors will serve {upload.not_shared} of the files, because those files exceed 4 MiB"
+            say_note(
+                f"only this node and its mirrors will serve {upload.not_shared} of the files, because those files exceed 4 MiB"
             )
         return receipt
 
@@ -342,8 +342,8 @@ def await_checkpoint(
         say_detail("waiting for a checkpoint, which can take several minutes")
 
     def note_delay(spacing_ms: int, block: int, blocks_left: int) -> None:
-        say(
-            f"note: this may take a while. Witnesses will not vote early for block {block}, so it will become "
+        say_note(
+            f"this may take a while. Witnesses will not vote early for block {block}, so it will become "
             f"final at the next regular checkpoint, in about {duration_text(blocks_left * spacing_ms / 1_000)} "
             f"({blocks_left} blocks)."
         )

@@ -10,7 +10,7 @@ from facechain.cli.common.certificate_options import mark_signer_options, open_m
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
-from facechain.cli.common.output import emit, say, say_left_out
+from facechain.cli.common.output import emit, say_left_out, say_note
 from facechain.cli.common.path_types import PATH_OR_TEXT, PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import advising_commands
@@ -230,5 +230,5 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
     emit(rows, as_json=as_json, lines=lines)
     for file in report.files:
         for note in file.notes:
-            say(f"note: {file.copy}: {note}")
+            say_note(f"{file.copy}: {note}")
     raise_failures((failure.source, failure.error) for failure in report.failed)

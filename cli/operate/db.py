@@ -19,7 +19,16 @@ from facechain.cli.common.options import (
     json_option,
     maintained_data_dir_option,
 )
-from facechain.cli.common.output import advise, columns, emit, emit_report, facts, say, say_warning, warn_of
+from facechain.cli.common.output import (
+    advise,
+    columns,
+    emit,
+    emit_report,
+    facts,
+    say_note,
+    say_warning,
+    warn_of,
+)
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import confirm, require_yes, yes_option
@@ -467,7 +476,7 @@ def rollback(
     if refused:
         _say_what_follows_a_refusal(done.height)
     elif refuse:
-        say(f"note: block {done.height} was already the tip, so no block was refused")
+        say_note(f"block {done.height} was already the tip, so no block was refused")
     if force or refused:
         _warn_of_votes(data_dir)
 
@@ -483,17 +492,17 @@ def _warn_of_votes(data_dir: DataDir) -> None:
 
 
 def _say_what_follows_a_refusal(height: int) -> None:
-    say(
-        f"note: this node will not follow any chain that contains the refused block {height + 1}, so it stays "
+    say_note(
+        f"this node will not follow any chain that contains the refused block {height + 1}, so it stays "
         f"at height {height} until another one is mined"
     )
-    say(
-        "note: peers that have the refused block are not banned; they will switch once the new chain has more "
+    say_note(
+        "peers that have the refused block are not banned; they will switch once the new chain has more "
         f"work, unless they have a checkpoint above height {height} or would undo more than max_reorg "
         "blocks; in those cases their operators must run this command too"
     )
-    say(
-        "note: if the same key mines this height again, peers will list the key in `facechain peers equivocations`"
+    say_note(
+        "if the same key mines this height again, peers will list the key in `facechain peers equivocations`"
     )
 
 
@@ -563,7 +572,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool, yes: bo
 
     check_not_a_mirror(data_dir)
     if keep < NodeConfig().max_reorg:
-        say(f"note: after pruning, the node can follow reorganisations of at most {keep} blocks")
+        say_note(f"after pruning, the node can follow reorganisations of at most {keep} blocks")
     if loss := describe_pruning(data_dir.store, keep):
         say_warning(f"{loss}")
         require_yes("Continue only if another node has these blocks in full. Prune them?", is_waived=yes)

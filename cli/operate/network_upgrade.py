@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
-from facechain.cli.common.output import columns, emit, facts, say, warn_of
+from facechain.cli.common.output import columns, emit, facts, say_note, warn_of
 from facechain.cli.common.submit_statement import Signing, report_decision, statement_options
 from facechain.cli.errors import RefusedError
 from facechain.consensus.enums_and_permissions import Kind
@@ -44,7 +44,7 @@ def propose(*, version: int, height: int, signing: Signing) -> None:
     from facechain.client.base.admin_approval_counts import approvals_of_current_version
 
     if approvals := signing.ask(lambda client: approvals_of_current_version(client, version)):
-        say(f"note: nothing to do, because version {version} is already in force")
+        say_note(f"nothing to do, because version {version} is already in force")
         warn_of(signing.ask(check_scheduled_upgrade))
         report_decision(approvals, as_json=signing.as_json)
         return

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import click
 
 from facechain.cli.common.options import ListOption, data_dir_option, examples, folder_option, json_option
-from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.output import emit, facts, say_note
 from facechain.cli.common.path_types import PathType
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Step
@@ -93,7 +93,7 @@ def select(
 
 def _say_next_steps(selected: SelectedBatch) -> None:
     if selected.dropped and selected.can_regenerate:
-        say("note: once the seed is public, anyone with the generator can make a dropped face again")
+        say_note("once the seed is public, anyone with the generator can make a dropped face again")
     submit = ("submit", "--batch", selected.path)
     if (original := selected.original) is None:
         say_next(Step("to register the batch, run ", signing_command(*submit)))

@@ -23,7 +23,7 @@ from facechain.cli.common.options import (
     network_option,
     verbose_option,
 )
-from facechain.cli.common.output import say
+from facechain.cli.common.output import say_note
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.regeneration import (
     regenerate_choice,
@@ -223,7 +223,7 @@ def _audit_one_image(run: AuditRun, image: ImageSubject) -> int:
         note, step = run.commands.about_block(found.digest)
         answer = replace(answer, notes=[sentence(note), *answer.notes], step=step)
         if run.as_json:
-            say(f"note: {note}; {step}")
+            say_note(f"{note}; {step}")
     answer.emit(found.to_json(), as_json=run.as_json, verbose=run.verbose)
     return answer.exit_code
 
@@ -237,7 +237,7 @@ def _audit_one_set(run: AuditRun, subject: SetSubject) -> int:
 def _mention_fetched_batches(run: AuditRun, arguments: Sequence[str]) -> None:
     """Name the command that checks images which the audit could not confirm, if a fetched batch has them."""
     if commands := run.verify_commands(arguments, is_node_gone=False):
-        say(
-            "note: a batch that you fetched earlier contains matching images. Its proof does not "
+        say_note(
+            "a batch that you fetched earlier contains matching images. Its proof does not "
             f"cover later withdrawals unless you fetch the batch again. To check the images, run {commands}"
         )

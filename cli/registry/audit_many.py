@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.cli.common.output import say_note
 from facechain.cli.common.progress import bars
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.client.auditing.data_set.subjects import (
@@ -23,7 +24,6 @@ from facechain.client.auditing.data_set.subjects import (
     listed_subject,
 )
 
-from .audit_notes import say_note
 from .audit_run import ONE_PROOF_ONLY, AuditRun
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.cli.common.output import say
+from facechain.cli.common.output import say, say_note
 from facechain.cli.common.trusted_network import (
     is_api_named,
     network_and_trust_store,
@@ -30,7 +30,7 @@ from facechain.media.files.image_finder import is_folder_or_archive
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.system.files.synced import sync_output
 
-from .audit_notes import NotePrinter, say_note
+from .audit_notes import NotePrinter
 from .data_set_options import expected_batch
 from .next_commands import NextCommands
 
@@ -163,10 +163,10 @@ class AuditRun:
             return
         if isinstance(found, Audit) and found.is_decided_by_another_file and found.provenance is not None:
             step = self.commands.verify_with(Path(found.provenance.record.pixel_hash.hex()), self.proof)
-            say(f"note: the proof is about another file with the same pixels; to check it, {step}")
+            say_note(f"the proof is about another file with the same pixels; to check it, {step}")
         elif found.lacks_blocks:
-            say(
-                f"note: to check the proof as of its own date, {self.commands.verify_with(Path(subject), self.proof)}"
+            say_note(
+                f"to check the proof as of its own date, {self.commands.verify_with(Path(subject), self.proof)}"
             )
 
     def verify_commands(self, arguments: Sequence[str], *, is_node_gone: bool) -> Step:
@@ -230,7 +230,7 @@ def _write_proof(
         say(_what_it_shows(proof.absence))
     for reason in () if proof.absence is None else proof.absence.reasons:
         if reason.cause is Cause.PIXEL_HASH_ONLY:
-            say(f"note: {reason.text}. To cover that, {reason.remedy}.")
+            say_note(f"{reason.text}. To cover that, {reason.remedy}.")
     if proof.awaits_checkpoint:
         say(
             "No checkpoint covers this result yet, so other machines need block headers to verify the file. Save "

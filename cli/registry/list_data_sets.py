@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from facechain.cli.common.options import api_option, data_dir_option, examples, is_typed, json_option
-from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.output import columns, emit, say, say_note
 from facechain.cli.common.trusted_network import node_client, trusted_network
 from facechain.cli.output_formatting.short_texts import author_text
 from facechain.cli.terminal_text import wrapped
@@ -63,8 +63,8 @@ def list_command(
     chain.
     """
     if len(words) == 1 and is_web_address(words[0]) and not is_typed("api"):
-        say(
-            "note: the URL is being used as a search term. To list the data sets on that node, run: "
+        say_note(
+            "the URL is being used as a search term. To list the data sets on that node, run: "
             f"{_list_node(words[0])}"
         )
     with node_client(api, data_dir) as node:

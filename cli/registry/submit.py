@@ -25,7 +25,7 @@ from facechain.cli.common.options import (
     usual_key_option,
     wait_options,
 )
-from facechain.cli.common.output import emit, say, say_warning
+from facechain.cli.common.output import emit, say, say_note, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import advising_commands, yes_option
 from facechain.cli.common.submit_image_batch import (
@@ -295,7 +295,7 @@ def _check_upload_only(batch: Path | None, request: SubmitRequest, *, resume: bo
             advice="to send the files of an encrypted or unpublished batch again, leave out --upload-only",
         )
     if typed := [f"--{name}" for name in ("title", "terms", "replaces", "model") if is_typed(name)]:
-        say(f"note: --upload-only signs nothing, so these options have no effect: {', '.join(typed)}")
+        say_note(f"--upload-only signs nothing, so these options have no effect: {', '.join(typed)}")
     return batch
 
 

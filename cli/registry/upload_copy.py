@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from facechain.cli.common.output import emit, facts, say, say_warning
+from facechain.cli.common.output import emit, facts, say_note, say_warning
 from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import require_yes
 from facechain.cli.common.submit_image_batch import SubmissionTarget
@@ -52,8 +52,8 @@ def upload_files(
                 f"this node is still missing files from another batch with these images: {other.link}"
             )
         elif other.uploaded:
-            say(
-                f"note: another batch with these images {'would receive' if dry_run else 'received'} files too: "
+            say_note(
+                f"another batch with these images {'would receive' if dry_run else 'received'} files too: "
                 f"{other.link}"
             )
     what = "the complete batch" if request.upload else "the file list"
