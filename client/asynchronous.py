@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
-from facechain.client.auditing.data_set.results import BatchAudit, DataSetAudit
+from facechain.client.auditing.data_set.results import BatchAudit, BatchShare, DataSetAudit
 from facechain.client.auditing.image.audit import Audit
-from facechain.client.auditing.image.bulk_inputs import each_input, read_target
+from facechain.client.auditing.image.bulk_inputs import AuditSource, each_input, read_target
 from facechain.client.auditing.image.given_image import ImageInput, each_source, read_given
 from facechain.client.auditing.image.image_reading import (
     AuditedImage,
@@ -30,7 +30,7 @@ from facechain.client.base.api_tokens import client_for
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.default_node import address_and_data_dir, is_read_only_default
 from facechain.client.base.errors import CheckFailedError, UsageError, reading_input
-from facechain.client.base.events import follow
+from facechain.client.base.events import Event, follow
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting.outbox.store import Outbox
@@ -48,16 +48,11 @@ from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from facechain.client.auditing.data_set.auditor import Auditor
-    from facechain.client.auditing.data_set.results import BatchShare
     from facechain.client.auditing.image.bulk_audit import Audited
-    from facechain.client.auditing.image.bulk_inputs import AuditSource
     from facechain.client.auditing.image.proof_files import Proof
     from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.client.base.data_set_listing import DataSetPage
-    from facechain.client.base.events import Event
     from facechain.client.base.listing_responses import Registration
     from facechain.client.base.responses import NodeStatus, StatementStatus
     from facechain.client.compliance.report import Compliance

@@ -34,8 +34,8 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.base.steps import Command, Step
-from facechain.consensus.payloads import ImageBatch, ViewGrant
-from facechain.consensus.statement import Statement
+from facechain.consensus.payloads import AnyPayload, ImageBatch, ViewGrant
+from facechain.consensus.statement import BatchHeader, Statement
 from facechain.media.formats.identification import format_of
 from facechain.node.base.role_advice import grant_advice
 from facechain.system.files.synced import make_folders
@@ -45,8 +45,6 @@ if TYPE_CHECKING:
 
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.image_records import Record
-    from facechain.consensus.payloads import AnyPayload
-    from facechain.consensus.statement import BatchHeader
 
 _log = logging.getLogger(__name__)
 

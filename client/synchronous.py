@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import BlockingClient, blocking
 
-from .asynchronous import PATIENCE_SECONDS, AsyncNodeClient
+from .asynchronous import PATIENCE_SECONDS, AsyncNodeClient, Id
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_audit import Audited
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from facechain.media.files.image_finder import LeftOut
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
-    from .asynchronous import Id
     from .detecting import Detected
 
 

@@ -22,13 +22,12 @@ from facechain.cli.common.output import columns, emit, facts, say, say_note
 from facechain.cli.common.submit_statement import Signing, report_decision, report_receipt, statement_options
 from facechain.cli.errors import NotFoundError, UsageError
 from facechain.cli.terminal_text import next_lines
-from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS, Checkpoints, EndorsedBlock
 from facechain.node.settings.known_network import known_network
 from facechain.system.signals import call_on_signals
 from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
-    from facechain.client.base.checkpoint_status import Checkpoints, EndorsedBlock
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.statement_signing import Author
     from facechain.client.witnessing.witness import WitnessReport

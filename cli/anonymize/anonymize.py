@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from facechain.cli.common.certificate_options import mark_signer_options, open_marker
+from facechain.cli.common.certificate_options import MarkSigner, mark_signer_options, open_marker
 from facechain.cli.common.generator_options import folders_are_people_option
 from facechain.cli.common.options import (
     add_options,
@@ -30,7 +30,6 @@ from .report import print_report
 from .review import review_options, run_and_review
 
 if TYPE_CHECKING:
-    from facechain.cli.common.certificate_options import MarkSigner
     from facechain.gan.real_faces.datasets import FaceSet
     from facechain.media.anonymization.conversion.output_options import OutputOptions
     from facechain.media.anonymization.face_covers import Cover

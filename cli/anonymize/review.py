@@ -14,7 +14,7 @@ from facechain.cli.common.options import file_option
 from facechain.cli.common.output import say, say_left_out, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.progress import bars
-from facechain.system.data_dir import PRIVATE_MODE
+from facechain.system.data_dir import PRIVATE_MODE, DataDir
 from facechain.system.errors import ConfigError
 from facechain.system.platforms import HAS_BUILT_IN_DESKTOP
 from facechain.system.signals import INTERRUPTS, call_on_signals
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from facechain.media.anonymization.anonymize_review_and_mark import Anonymizer
     from facechain.media.anonymization.review.review_folder import ReviewFolder
     from facechain.media.anonymization.review_session import ReviewSession
-    from facechain.system.data_dir import DataDir
 
 
 def review_options[Command: Callable[..., object]](command: Command) -> Command:

@@ -18,7 +18,7 @@ import click
 from facechain.cli.errors import UsageError
 from facechain.consensus.base.steps import Command, Step
 from facechain.system.command_lines import split_words
-from facechain.system.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
+from facechain.system.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE, DataDir
 
 from .options import ListOption, add_options, bundle_options, file_option, list_option
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from facechain.media.marks.marker import Marker, MarkOptions
     from facechain.media.marks.trial_certificates import TrialChain
     from facechain.media.watermark.interface import Watermarks
-    from facechain.system.data_dir import DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

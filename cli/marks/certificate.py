@@ -1,7 +1,6 @@
 """`facechain certificate` creates trial certificates, and checks whether a certificate can sign C2PA manifests."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -10,10 +9,7 @@ from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit, facts, say, say_warning
 from facechain.cli.common.path_types import PathType
 from facechain.media.marks.signatures.certificate_files import read_pem
-from facechain.system.data_dir import CHAIN_FILE, ROOT_FILE
-
-if TYPE_CHECKING:
-    from facechain.system.data_dir import DataDir
+from facechain.system.data_dir import CHAIN_FILE, ROOT_FILE, DataDir
 
 
 @click.group()

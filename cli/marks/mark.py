@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from facechain.cli.common.certificate_options import mark_signer_options, open_marker
+from facechain.cli.common.certificate_options import MarkSigner, mark_signer_options, open_marker
 from facechain.cli.common.failed_files import raise_failures
 from facechain.cli.common.key_files_and_passphrases import public_key
 from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
@@ -16,13 +16,11 @@ from facechain.cli.common.progress import bars
 from facechain.cli.common.questions import advising_commands
 from facechain.cli.common.submit_options import disclose_option, model_options, weights_hash
 from facechain.cli.common.trusted_network import trusted_network
-from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
+from facechain.cli.common.watermark_options import OWN, WatermarkChoice, WatermarkCommand, watermark_options
 from facechain.cli.help_pages import USUAL
 from facechain.media.watermark.strength import WatermarkStrength
 
 if TYPE_CHECKING:
-    from facechain.cli.common.certificate_options import MarkSigner
-    from facechain.cli.common.watermark_options import WatermarkChoice
     from facechain.media.marks.generator_model import Model
     from facechain.media.marks.mark_folder import MarkReport
     from facechain.media.marks.marker import MarkOptions

@@ -8,14 +8,13 @@ import click
 
 from facechain.cli.common.options import is_typed
 from facechain.cli.common.output import emit, facts, say
-from facechain.system.data_dir import default_data_dir
+from facechain.system.data_dir import DataDir, default_data_dir
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from facechain.cli.common.key_files_and_passphrases import Passphrases
     from facechain.node.settings.genesis_file import GenesisDocument
-    from facechain.system.data_dir import DataDir
 
 
 def init_single_server(

@@ -7,13 +7,12 @@ from facechain.consensus.base.display import time_text
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.consensus.base.steps import Step
 from facechain.media.marks.certificates import name_of
-from facechain.media.verdict.signed_result import MEANING
+from facechain.media.verdict.signed_result import MEANING, SignedResult
 
 from .answer import Answer
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.detection_result_file import CheckedResult
-    from facechain.media.verdict.signed_result import SignedResult
 
 _RESULTS = {ExitCode.OK: "verified", ExitCode.FAILED: "failed", ExitCode.UNVOUCHED: "unvouched"}
 

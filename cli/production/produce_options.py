@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from facechain.cli.common.certificate_options import mark_signer_options, open_marker
+from facechain.cli.common.certificate_options import MarkSigner, mark_signer_options, open_marker
 from facechain.cli.common.clustering_options import clustering_options
 from facechain.cli.common.generator_options import PRINTED, generator_choice_options, seed_option
 from facechain.cli.common.key_files_and_passphrases import ledger_key_info
@@ -40,7 +40,7 @@ from facechain.cli.common.submit_options import (
     title_option,
     verbose_receipt_option,
 )
-from facechain.cli.common.watermark_options import watermark_options
+from facechain.cli.common.watermark_options import WatermarkChoice, watermark_options
 from facechain.cli.errors import UsageError
 from facechain.cli.help_pages import USUAL
 from facechain.client.submitting.request import SubmitRequest
@@ -60,8 +60,6 @@ from .producer_node import (
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
-    from facechain.cli.common.certificate_options import MarkSigner
-    from facechain.cli.common.watermark_options import WatermarkChoice
     from facechain.media.marks.marker import Marker
     from facechain.system.data_dir import DataDir
 

@@ -10,6 +10,7 @@ from facechain.cli.common.hexadecimal import hash_or_file
 from facechain.cli.common.options import LongNameOption, examples
 from facechain.cli.common.path_types import PathType
 from facechain.cli.common.regeneration import (
+    RegenerationOptions,
     describe_regeneration,
     explain_difference,
     regenerate_registered,
@@ -23,7 +24,6 @@ from facechain.client.auditing.image.audit import Audit, audit_hash, audit_image
 from facechain.consensus.enums_and_permissions import Kind
 
 if TYPE_CHECKING:
-    from facechain.cli.common.regeneration import RegenerationOptions
     from facechain.system.data_dir import DataDir
 
 

@@ -26,6 +26,7 @@ from facechain.cli.common.options import (
 from facechain.cli.common.output import say_note
 from facechain.cli.common.path_types import PATH_OR_TEXT
 from facechain.cli.common.regeneration import (
+    RegenerationOptions,
     regenerate_choice,
     regenerate_flags,
     regeneration_options,
@@ -52,7 +53,6 @@ from .audit_run import ONE_PROOF_ONLY, AuditRun, open_results
 from .data_set_options import exact_choice, exact_option, subset_option
 
 if TYPE_CHECKING:
-    from facechain.cli.common.regeneration import RegenerationOptions
     from facechain.client.base.low_level_client import NodeApi
     from facechain.system.data_dir import DataDir
 

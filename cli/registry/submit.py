@@ -1,6 +1,6 @@
 """`facechain submit` signs a batch of images and sends it to a node. An interrupted submission can be resumed."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -55,8 +55,6 @@ from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Step
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
-
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.likely_mistakes import LikelyMistake

@@ -6,7 +6,7 @@ The functions return warnings with their advice, and raise RefusedError where th
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.errors import RefusedError
-from facechain.client.base.responses import Proposals
+from facechain.client.base.responses import Proposal, Proposals
 from facechain.client.submitting.key_rotation_lookup import roles_of, successors
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 
     from facechain.client.base.checkpoint_status import Checkpoints
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.base.responses import Proposal
     from facechain.consensus.payloads import RoleProposal
 
 _CANCEL_UPGRADE: Final = Command("facechain network upgrade cancel --key ADMIN --wait 1")

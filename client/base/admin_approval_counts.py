@@ -8,11 +8,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from facechain.consensus.payloads import ProtocolUpgrade, RoleApproval, RoleProposal
+from facechain.consensus.payloads import AnyPayload, ProtocolUpgrade, RoleApproval, RoleProposal
 
 if TYPE_CHECKING:
-    from facechain.consensus.payloads import AnyPayload
-
     from .low_level_client import NodeApi
     from .responses import StatementStatus, Upgrades
 

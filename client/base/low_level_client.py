@@ -6,7 +6,7 @@ Responses are parsed but not verified. Audits use them only to locate evidence, 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from itertools import count
@@ -47,8 +47,6 @@ from .responses import (
 from .retries import PROGRESS_BYTES, Download
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.params import Genesis, Params
     from facechain.consensus.statement import Statement

@@ -2,11 +2,10 @@
 
 from typing import TYPE_CHECKING, Any, Final
 
-from .responses import Fields
+from .responses import BlockName, Fields
 
 if TYPE_CHECKING:
     from .low_level_client import NodeApi
-    from .responses import BlockName
 
 NEWEST_BLOCKS: Final = 10
 

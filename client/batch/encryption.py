@@ -13,13 +13,12 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Records
 from facechain.node.keys.image_encryption import content_key, encrypt_image, encrypted_image_size
 
-from .batch_reader import read_image_files
+from .batch_reader import BatchFolder, read_image_files
 from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
 
-    from .batch_reader import BatchFolder
 
 ENCRYPTED_FILE_BYTES_MAX: Final = 24 << 20
 """The largest encrypted file that a node with the default settings accepts."""

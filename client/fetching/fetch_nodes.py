@@ -21,7 +21,7 @@ from facechain.client.auditing.data_set.earlier_proof import (
 from facechain.client.auditing.data_set.member_audit import is_proven_gone, repeats_erased_image
 from facechain.client.auditing.image.audit import audit_hash
 from facechain.client.auditing.image.bulk_audit import GROUP_MAX
-from facechain.client.auditing.trust.batch_nodes import NO_ANSWER
+from facechain.client.auditing.trust.batch_nodes import NO_ANSWER, BatchNodes
 from facechain.client.auditing.trust.cut_off import cut_off_warning
 from facechain.client.base.errors import (
     CheckFailedError,
@@ -38,7 +38,6 @@ from facechain.consensus.withhold_or_erase_requests import FileState
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from facechain.client.auditing.trust.batch_nodes import BatchNodes
     from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch

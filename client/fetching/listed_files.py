@@ -12,7 +12,7 @@ from facechain.client.base.attachment_download import download_pieces
 from facechain.client.base.errors import NotFoundError, RefusedError, UnreachableError
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests
-from facechain.media.dataset.file_list import shard_holding
+from facechain.media.dataset.file_list import ListedFile, shard_holding
 from facechain.system.file_locks import RETRY_SECONDS
 from facechain.system.files.bounded_read import MAX_FILE_BYTES
 from facechain.system.files.locks import take_turn
@@ -26,7 +26,6 @@ from .tree_writer import IN_THE_WAY, TreeWriter
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import BatchMember
-    from facechain.media.dataset.file_list import ListedFile
 
 
 class ListedImageFiles(ImageFiles):

@@ -27,7 +27,7 @@ from facechain.client.submitting.outbox.store import Draft, Outbox
 from facechain.client.submitting.statement_signing import sign_now
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import NO_CLUSTER, Record
-from facechain.consensus.statement import Statement
+from facechain.consensus.statement import BatchHeader, Statement
 
 from .batch_drafts import draft_of, keep_in_outbox
 from .queue import BatchKey, ImageQueue, PendingBatch
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.params import Genesis
     from facechain.consensus.payloads import AnyPayload
-    from facechain.consensus.statement import BatchHeader
 
 IMAGES_MAX: Final = RUN_NUMBERS
 """Maximum number of queued images whose registrations are signed ahead of being sent.

@@ -11,14 +11,11 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.submitting.publication import publication_of
 
-from .queue import BatchKey
-from .queue_move_after_key_rotation import take_over
+from .queue import BatchKey, ImageQueue
+from .queue_move_after_key_rotation import KeyLineage, take_over
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-
-    from .queue import ImageQueue
-    from .queue_move_after_key_rotation import KeyLineage
 
 
 async def check_resent_files(queue: ImageQueue, api: NodeApi, lineage: KeyLineage) -> None:

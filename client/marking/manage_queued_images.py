@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
 from facechain.client.base.errors import CheckFailedError, UnreachableError
-from facechain.client.base.low_level_client import POLL_SECONDS
+from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.pending_erasures import PendingErasures, WaitingImage
@@ -28,7 +28,6 @@ from .queue import ImageQueue, open_queues, queue_folder, queue_folders
 from .queue_delivery import QueueKey, QueueSender
 
 if TYPE_CHECKING:
-    from facechain.client.base.low_level_client import NodeApi
     from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
 
 

@@ -43,7 +43,7 @@ from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from .advance_signing import AdvanceSigner, use_advance_signatures
 from .already_marked_files import check_resent_files
 from .batch_drafts import keep_in_outbox
-from .queue import delivery_lock
+from .queue import BatchKey, ImageQueue, PendingBatch, delivery_lock
 from .queue_move_after_key_rotation import KeyLineage, take_over
 
 if TYPE_CHECKING:
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
     from facechain.media.marks.generator_model import Model
 
-    from .queue import BatchKey, ImageQueue, PendingBatch
 
 TICK_SECONDS: Final = 0.25
 """Seconds between checks for newly queued images."""

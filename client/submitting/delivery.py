@@ -26,7 +26,7 @@ from facechain.client.submitting.checks.fixed_details import (
     check_registered_title,
 )
 from facechain.client.submitting.outbox.batch_index import BatchIndex
-from facechain.client.submitting.outbox.store import RESUME_COMMAND
+from facechain.client.submitting.outbox.store import RESUME_COMMAND, Outbox, OutboxBatch
 from facechain.client.submitting.removals.shared_images import removed_images
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.consensus.base.bounded_json import parse_json
@@ -59,7 +59,6 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.gate.checks import Clearance
-    from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
     from facechain.consensus.base.signing import LedgerKey
 
 POLL_SECONDS: Final = 0.25

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS, Checkpoints, Overdue
 from facechain.client.base.errors import CheckFailedError
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
@@ -12,7 +12,6 @@ from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from .wait_argument import FINAL_WAIT_SECONDS, DefaultTimeout
 
 if TYPE_CHECKING:
-    from facechain.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.client.base.low_level_client import NodeApi
 
 POLL_SECONDS: Final = 1.0

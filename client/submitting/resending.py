@@ -26,7 +26,7 @@ from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
     next_sequence,
 )
-from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
+from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.upkeep.lost_batches import (
     in_signed_order,
     is_final,
@@ -46,7 +46,6 @@ from .submitter import Submitter
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Draft
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.statement import Statement
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import RefusedError
-from facechain.client.base.responses import Fields
+from facechain.client.base.responses import Fields, NodeStatus
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 from facechain.client.submitting.outbox.store import drop_command
@@ -29,7 +29,6 @@ from .key_rotation_lookup import stolen_since, successors
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.base.responses import NodeStatus
     from facechain.consensus.statement import Statement
 
     from .prepared_batch import PreparedBatch

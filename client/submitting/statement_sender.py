@@ -19,7 +19,7 @@ from facechain.client.base.errors import ClientError, NotFoundError, RefusedErro
 from facechain.client.base.failures import is_line_failure
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.node_requests import NodeRefused
-from facechain.client.base.responses import Receipt
+from facechain.client.base.responses import Receipt, StatementStatus
 from facechain.client.submitting.checks.private_digest import digest_warnings, signed_digest_warning
 from facechain.client.submitting.checks.withdrawn_models import (
     check_models,
@@ -60,7 +60,6 @@ from .statement_signing import sign_now
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.base.responses import StatementStatus
     from facechain.client.batch.provenance_stages import StageDraft
     from facechain.client.submitting.outbox.store import OutboxBatch
     from facechain.client.submitting.removals.pending_erasures import PendingErasures

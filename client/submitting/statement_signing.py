@@ -15,7 +15,7 @@ from facechain.client.base.errors import RefusedError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence, signing_lock
 from facechain.consensus.base.steps import Step, StepKind
-from facechain.consensus.statement import sign_statement
+from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from facechain.consensus.enums_and_permissions import Kind
     from facechain.consensus.params import Genesis
     from facechain.consensus.payloads import AnyPayload
-    from facechain.consensus.statement import BatchHeader, Statement
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -33,7 +33,7 @@ from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.client.submitting.gate.withheld import replace_more_public_drafts
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
-from facechain.client.submitting.outbox.store import BatchBusyError, drop_command
+from facechain.client.submitting.outbox.store import BatchBusyError, Draft, Outbox, OutboxBatch, drop_command
 from facechain.client.submitting.uploads.file_upload import max_file_bytes
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
@@ -59,7 +59,6 @@ from .reuse import keys_back_to_author
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.image_records import Records
 

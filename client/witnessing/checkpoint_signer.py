@@ -24,7 +24,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, Self
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.client.base.checkpoint_status import MARGIN_BLOCKS, Checkpoints
 from facechain.client.base.errors import CheckFailedError, RefusedError, UsageError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.node_requests import NodeRefused
@@ -44,20 +44,18 @@ from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement, sign_statement
 
 from .lost_votes import describe_lost_vote
-from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile
+from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile, VoteLog
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from pathlib import Path
 
-    from facechain.client.base.checkpoint_status import Checkpoints
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
     from facechain.client.submitting.statement_signing import Author
     from facechain.consensus.base.signing import LedgerKey
     from facechain.system.data_dir import DataDir
 
-    from .vote_file import VoteLog
 
 VOTES_COMPARED_MAX: Final = 150
 """Maximum number of a key's earlier votes, newest first, that are checked for conflicts before it votes again.

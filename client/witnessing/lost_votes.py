@@ -13,7 +13,7 @@ from facechain.node.repair_advice import lost_vote
 from facechain.node.settings.last_start import belongs_to_node
 from facechain.node.settings.quorum_advice import vote_command
 
-from .vote_file import VoteFile
+from .vote_file import Vote, VoteFile
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.system.data_dir import DataDir
 
-    from .vote_file import Vote
 
 HEIGHTS_PER_REQUEST: Final = 150
 """How many block hashes are asked for at once. A node limits that number."""

@@ -49,14 +49,13 @@ from .expected_batch import ExpectedBatch
 from .fetched_proofs import proofs_inside, with_images_in
 from .loose_check import LooseCheck
 from .required_list import needs_list
-from .results import DataSetAudit
+from .results import BatchAudit, DataSetAudit
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.bulk_audit import Audited
     from facechain.client.auditing.trust.fetched_batches import BatchSource
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
-    from .results import BatchAudit
 
 type _Found = tuple[Contents, RegisteredBatch, BatchSource | None]
 """A batch folder with its verified batch, and with its own node and network if it has those."""

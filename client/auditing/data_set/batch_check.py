@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from facechain.client.auditing.image.audit import Audit
 from facechain.client.auditing.image.bulk_audit import Audited, ImageProblem, OrdinaryHash, audited
 from facechain.client.auditing.image.bulk_inputs import AuditInput
-from facechain.client.auditing.image.regeneration_result import overruled
+from facechain.client.auditing.image.regeneration_result import Reproduction, overruled
 from facechain.client.auditing.image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
 from facechain.client.auditing.trust.cut_off import CutOff, ask_again, find_cut_off
 from facechain.client.base.asyncio_bridge import in_thread
@@ -44,7 +44,6 @@ from .results import BatchAudit, RegenerationTally
 
 if TYPE_CHECKING:
     from facechain.client.auditing.image.image_reading import AuditedImage
-    from facechain.client.auditing.image.regeneration_result import Reproduction
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from facechain.media.dataset.reader import Contents
 

@@ -30,7 +30,7 @@ from facechain.consensus.base.errors import ConsensusError, DecodeError
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.payloads import Stage
 from facechain.media.dataset.forms import holds_many
-from facechain.media.dataset.reader import open_data_set
+from facechain.media.dataset.reader import Contents, DataSet, open_data_set
 from facechain.media.files.listed_paths import OWN_LIST, OWN_PROOF, listed_folders
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import read_path
@@ -43,7 +43,6 @@ from .results import BatchAudit, DataSetAudit
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.node_and_network import NodeAndNetwork
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.media.dataset.reader import Contents, DataSet
 
 _SAVE_IT = Step("save a proof file with ", Command("facechain audit FOLDER --proof FILE"))
 

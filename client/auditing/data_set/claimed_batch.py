@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from facechain.client.auditing.image.registration_evidence import CLAIMS_MAX
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import NotFoundError, UsageError
-from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence
+from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, RegisteredBatch
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import HASH_BYTES
@@ -25,7 +25,6 @@ from .batch_download import read_registered_batch
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.media.dataset.reader import Contents
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import ClientError
-from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
+from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, RegisteredBatch
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.extract_provenance import MEASUREMENTS
 from facechain.consensus.payloads import Stage
@@ -23,7 +23,7 @@ from facechain.media.dataset.layout import (
     PROOF_FILE,
     PUBLISHED_LABELS_FILE,
 )
-from facechain.media.dataset.reader import stem_of
+from facechain.media.dataset.reader import Contents, stem_of
 from facechain.media.files.image_finder import join_names
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_names import is_junk_file
@@ -35,9 +35,7 @@ from .claimed_batch import named_in
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.consensus.statement import Statement
-    from facechain.media.dataset.reader import Contents
 
     from .batch_proofs import ProofReader
     from .results import BatchAudit

@@ -13,7 +13,7 @@ from facechain.consensus.audit.judgement import TrustAnchors
 from facechain.consensus.base.errors import ConsensusError, DecodeError
 from facechain.media.dataset.forms import folder_of_shard
 from facechain.media.dataset.layout import PROOF_FILE
-from facechain.media.dataset.reader import open_data_set
+from facechain.media.dataset.reader import Contents, open_data_set
 from facechain.media.files.listed_paths import OWN_PROOF
 from facechain.system.errors import ExplainedError
 from facechain.system.files.file_sources import read_path
@@ -23,7 +23,6 @@ from .image_stream import decode_entries
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.fetched_batches import FetchedBatches
-    from facechain.media.dataset.reader import Contents
 
 
 def proofs_inside(contents: Contents) -> dict[tuple[bytes, bytes], BatchEvidence]:

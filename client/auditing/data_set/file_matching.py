@@ -5,7 +5,7 @@ An image is known by its pixels. Its name and place only say whether it was move
 
 import posixpath
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -15,7 +15,7 @@ from facechain.client.base.errors import ClientError, UsageError
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE
-from facechain.media.dataset.reader import stem_of
+from facechain.media.dataset.reader import Contents, Entry, stem_of
 from facechain.media.files.image_finder import join_names
 from facechain.media.formats.identification import IMAGE_SUFFIXES
 from facechain.media.verdict.record_match import is_file_of
@@ -25,13 +25,10 @@ from .image_stream import hash_entries
 from .label_comparison import LabelCheck, LabelComparison
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from facechain.client.auditing.image.image_reading import AuditedImage
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from facechain.media.dataset.label_tables import LabelRow
-    from facechain.media.dataset.reader import Contents, Entry
 
 NOT_IN_BATCH = "these pixels are not in the batch"
 _LOSSY = (

@@ -23,8 +23,8 @@ from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorded_list
 from facechain.media.dataset.file_kinds import FileKind, kind_of
-from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, shard_holding
-from facechain.media.dataset.reader import Entry
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList, ListedFile, shard_holding
+from facechain.media.dataset.reader import Contents, Entry
 from facechain.media.dataset.shards import ShardForm, images_in_shard, shard_form
 from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
 from facechain.media.formats.identification import IMAGE_SUFFIXES
@@ -41,8 +41,6 @@ from .image_stream import hash_entries
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from facechain.media.dataset.file_list import ListedFile
-    from facechain.media.dataset.reader import Contents
 
     from .results import BatchAudit
 

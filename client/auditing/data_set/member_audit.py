@@ -21,7 +21,7 @@ from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.evidence_verification import Subject
 from facechain.consensus.audit.extract_provenance import erased_by
-from facechain.consensus.audit.judgement import judgement_of
+from facechain.consensus.audit.judgement import JudgedClaim, judgement_of
 from facechain.consensus.audit.revocation import Cause, Reason, Severity
 from facechain.consensus.audit.sibling_proofs import restate_checks
 
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.batch_evidence import BatchMember
-    from facechain.consensus.audit.judgement import JudgedClaim
 
 
 def own_claim(member: BatchMember, asked: Audit | None) -> JudgedClaim | None:

@@ -20,20 +20,17 @@ from facechain.client.base.errors import ClientError, ExitCode
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.short_repr import short_repr
 
-from .audit import Unproven, audit_hash, audit_image, audit_of
-from .bulk_inputs import ImageFile
+from .audit import Audit, Unproven, audit_hash, audit_image, audit_of
+from .bulk_inputs import AuditInput, ImageFile
 from .evidence_json import UNREADABLE, printable_name
 from .image_reading import AuditedImage, read_image, read_small
-from .registration_evidence import OrdinaryProofs, PrefetchedVerifier
+from .registration_evidence import OrdinaryProofs, PrefetchedEvidence, PrefetchedVerifier
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.cut_off import CutOff
     from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
 
-    from .audit import Audit
-    from .bulk_inputs import AuditInput
-    from .registration_evidence import PrefetchedEvidence
 
 GROUP_MAX: Final = 64
 """Maximum number of images for which a bulk audit fetches the proofs of registration in one request."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.client.auditing.trust.header_chain import read_trusted_headers
-from facechain.client.auditing.trust.trust_store import read_network, trust_store
+from facechain.client.auditing.trust.trust_store import TrustStore, read_network, trust_store
 from facechain.client.base.errors import (
     CheckFailedError,
     NotFoundError,
@@ -19,18 +19,15 @@ from facechain.client.base.hash_parsing import read_digest
 from facechain.consensus.base.short_repr import short_repr
 from facechain.system.data_dir import DataDir
 
-from .audit import Result, audit_proof, portable_proof
+from .audit import Audit, Result, audit_proof, portable_proof
 from .image_reading import AuditedImage, open_image, read_image
 from .regeneration_result import REFUTED
 
 if TYPE_CHECKING:
-    from facechain.client.auditing.trust.trust_store import TrustStore
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.audit.chain_choice import NodeChain
     from facechain.consensus.audit.light_client import LightClient
     from facechain.consensus.audit.verify_absence import JudgedAbsence
-
-    from .audit import Audit
 
 
 class NoProof(NotFoundError):

@@ -49,7 +49,7 @@ from facechain.media.verdict.examine_image import examine_image
 from facechain.system.errors import ExplainedError, FileRejected
 from facechain.system.resources import usable_cores
 
-from .image_reading import read_image, registered_pixels
+from .image_reading import AuditedImage, read_image, registered_pixels
 from .regeneration_result import PROVEN, Reproduction, not_tried, outcome_of
 
 if TYPE_CHECKING:
@@ -61,7 +61,6 @@ if TYPE_CHECKING:
 
     from .audit import Audit
     from .bulk_audit import Audited
-    from .image_reading import AuditedImage
 
 
 SAMPLE_IMAGES: Final = 32

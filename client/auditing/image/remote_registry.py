@@ -18,7 +18,7 @@ from facechain.media.matching.comparison import Box, Comparison, ComparisonOutco
 from facechain.media.verdict.registry_search import Candidate, VisualSearch, Watermark, compare_nominated
 
 from .near_duplicates import compare_registered, search_near_duplicates
-from .registration_evidence import JudgedClaims, judge_claims
+from .registration_evidence import JudgedClaims, PrefetchedEvidence, judge_claims
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.trust_store import TrustStore
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.judgement import Judgement
     from facechain.media.verdict.examine_image import AuditedImage
     from facechain.media.watermark.trustmark_reader import TrustMarkReader
-
-    from .registration_evidence import PrefetchedEvidence
 
 
 @dataclass(slots=True, kw_only=True)

@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.client.base.responses import DailyQuota
-from facechain.client.submitting.batch_splitting import STATEMENT_OVERHEAD_BYTES
+from facechain.client.submitting.batch_splitting import STATEMENT_OVERHEAD_BYTES, Part
 from facechain.client.submitting.reuse import reusable
 from facechain.consensus.upgrade import blocks_of_days
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.batch_splitting import Part
     from facechain.client.submitting.outbox.store import Draft
     from facechain.consensus.params import Params
 

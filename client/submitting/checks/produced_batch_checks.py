@@ -18,7 +18,7 @@ from facechain.client.submitting.outbox.seed_uses import (
     uses_at_node,
     uses_in_outbox,
 )
-from facechain.client.submitting.outbox.store import shared_outbox
+from facechain.client.submitting.outbox.store import Draft, Outbox, shared_outbox
 from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import seed_commitment
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Draft, Outbox
     from facechain.consensus.image_records import Records
 
 

@@ -13,7 +13,7 @@ from facechain.client.base.errors import CheckFailedError, ClientError, NotFound
 from facechain.client.base.failures import FileChanged
 from facechain.client.batch.hashed_copy import open_copy
 from facechain.client.batch.image_list_as_folder import read_paths
-from facechain.client.submitting.outbox.store import drop_command
+from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch, drop_command
 from facechain.client.submitting.removals.pending_erasures import PendingErasures
 from facechain.client.submitting.uploads.file_upload import max_file_bytes, read_again
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
@@ -24,7 +24,6 @@ from facechain.system.errors import FileRejected
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 
 
 async def check_sizes(client: NodeApi, draft: Draft, files: Mapping[bytes, tuple[str, int]]) -> None:

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.responses import Fields
-from facechain.client.batch.provenance_stages import is_statement_id
+from facechain.client.batch.provenance_stages import StageDraft, is_statement_id
 from facechain.client.submitting.key_rotation_lookup import predecessors
-from facechain.client.submitting.outbox.store import drop_command
+from facechain.client.submitting.outbox.store import Draft, Outbox, drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.revocation import Cause
@@ -32,8 +32,6 @@ from facechain.media.dataset.local_names import NAME_KIND
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.batch.provenance_stages import StageDraft
-    from facechain.client.submitting.outbox.store import Draft, Outbox
 
 _CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})
 STAGE_NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}

@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
 from facechain.client.base.errors import NotFoundError, RefusedError
-from facechain.client.base.responses import Receipt
+from facechain.client.base.responses import Receipt, StatementStatus
 from facechain.system.files.locks import file_lock
 
 from .store import shared_outbox
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.base.responses import StatementStatus
     from facechain.consensus.statement import Statement
 
 SIGNINGS_MAX: Final = 8

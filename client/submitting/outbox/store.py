@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from facechain.client.base.errors import CheckFailedError, RefusedError
 from facechain.client.batch.batch_rejection import BatchRejected
-from facechain.client.batch.provenance_stages import read_stage_list
+from facechain.client.batch.provenance_stages import StageDraft, read_stage_list
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
 from facechain.consensus.audit.model_terms import image_terms
 from facechain.consensus.base.bounded_json import parse_json
@@ -61,7 +61,6 @@ from facechain.system.files.synced import make_folders
 from facechain.system.files.temporary import is_temporary, temporary_folder
 
 if TYPE_CHECKING:
-    from facechain.client.batch.provenance_stages import StageDraft
     from facechain.media.dataset.attachments import RecordedFile
     from facechain.system.data_dir import DataDir
 

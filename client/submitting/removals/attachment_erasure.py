@@ -34,7 +34,7 @@ from facechain.system.command_lines import quote_url
 from facechain.system.errors import FileRejected
 
 from .pending_erasures import PendingErasures
-from .withdrawal_targets import claims_of
+from .withdrawal_targets import WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
     from facechain.client.submitting.statement_signing import Author
 
-    from .withdrawal_targets import WithdrawalTarget
 
 _log = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from facechain.client.base.responses import Fields
 from facechain.client.submitting.key_rotation_lookup import is_administrator
 from facechain.client.submitting.outbox.archive import OutboxArchive, with_archived
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
-from facechain.client.submitting.outbox.store import OutboxBatch, drop_command
+from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch, drop_command
 from facechain.client.submitting.uploads.attachment_upload import (
     PublishedFiles,
     attachment_at_node,
@@ -43,7 +43,6 @@ from facechain.system.files.synced import sync_files
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Draft, Outbox
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""

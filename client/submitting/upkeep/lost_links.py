@@ -20,14 +20,13 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Stage
-from facechain.consensus.statement import ABSENT
+from facechain.consensus.statement import ABSENT, Statement
 from facechain.node.repair_advice import command_in
 
 from .lost_batches import lost_from_archive, published, unmark_final
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.consensus.statement import Statement
 
 GAP_MAX: Final = 10_000
 """The largest gap in sequence numbers that is filled to keep a link. Each filler stays on the chain."""

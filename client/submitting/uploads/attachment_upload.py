@@ -20,7 +20,7 @@ from facechain.media.dataset.file_list import FileList, FolderSummary, ListedFil
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
 from facechain.media.formats.identification import format_of
-from facechain.system.files.file_sources import HEAD_BYTES
+from facechain.system.files.file_sources import HEAD_BYTES, StreamSource
 
 from .label_upload import state_of
 from .pieces import attach_in_pieces, send_in_requests
@@ -36,7 +36,6 @@ from .upload_result import (
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.media.dataset.published_model import PublishedModel
-    from facechain.system.files.file_sources import StreamSource
 
 CHECKED_BYTES: Final = 2**28
 """The most bytes of files to ask the node about in one request, because the node hashes them.

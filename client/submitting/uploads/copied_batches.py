@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
-from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
+from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, NodeApi
 from facechain.client.submitting.batch_parts import all_parts, registered_records, stage_details
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.publication import publication_of
@@ -32,7 +32,6 @@ from .label_upload import state_of
 from .upload_result import UploadState
 
 if TYPE_CHECKING:
-    from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.hashed_copy import HashedCopy
     from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
 

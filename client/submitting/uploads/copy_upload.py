@@ -17,13 +17,13 @@ from facechain.client.base.errors import ExitCode, NotFoundError, RefusedError, 
 from facechain.client.base.links import batch_link
 from facechain.client.batch.hashed_copy import HashedCopy, open_copy
 from facechain.client.submitting.batch_parts import registered_parts
-from facechain.client.submitting.outbox.store import RESUME_COMMAND
+from facechain.client.submitting.outbox.store import RESUME_COMMAND, Outbox
 from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.base.steps import Step
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.dataset.attachments import in_requests
-from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.file_list import FileList, ListedFile
 from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
@@ -36,9 +36,7 @@ from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.outbox.store import Outbox
     from facechain.client.submitting.request import SubmitRequest
-    from facechain.media.dataset.file_list import ListedFile
 
 SAMPLE_IMAGES: Final = 256
 """Most images of a batch that are looked up, to find one that the node can only have got with that batch."""

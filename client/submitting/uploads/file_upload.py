@@ -18,23 +18,21 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.failures import Failure, FileChanged, failure_of, is_line_failure
-from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST
+from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, NodeApi
 from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.wire.limits import MAX_FILE_BYTES, SMALLEST_LIMIT_BYTES
 
-from .attachment_upload import changed_files
+from .attachment_upload import PublishedFiles, changed_files
 from .pieces import image_in_pieces, send_in_requests
 from .upload_result import NOT_PUBLISHED, UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Draft
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.image_records import Records
 
-    from .attachment_upload import PublishedFiles
 
 GROUPS_AT_ONCE: Final = 4
 """The number of parallel bulk uploads. They keep the connection busy while the node stores files."""
