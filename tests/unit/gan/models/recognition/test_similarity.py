@@ -26,9 +26,8 @@ def test_the_nearest_face_is_of_another_person(faces, monkeypatch):
     monkeypatch.setattr(similarity, "TILE_COLUMNS", 300)
     scores = faces.vectors @ faces.vectors.T - faces.offsets[:, None] - faces.offsets
     scores[faces.people[:, None] == faces.people] = -9
-    done = []
-    best, rows = similarity.nearest(faces, faces, done.append)
-    assert (rows.tolist(), done) == (scores.argmax(axis=1).tolist(), [1_024, 1_300])
+    best, rows = similarity.nearest(faces, faces)
+    assert rows.tolist() == scores.argmax(axis=1).tolist()
     np.testing.assert_allclose(best, scores.max(axis=1), atol=1e-6)
 
 
