@@ -70,9 +70,8 @@ def write_batch(portraits, seed, images, path):
             filter=None,
             store=None,
         )
-        batches.write_records(
-            building, (images := Chunk.joined(parts)), images.manifest(), labels=[0] * images, facts=facts
-        )
+        whole = Chunk.joined(parts)
+        batches.write_records(building, whole, whole.manifest(), labels=[0] * images, facts=facts)
 
 
 def save(url, path):
