@@ -92,7 +92,8 @@ def main(kind="cheap", rounds="100"):
         folder, generator = Path(name), kind
         if kind == "cheap":
             generator = write_generator(folder / "blocks.onnx", side=16, dimension=128)
-            only_copy.is_provable = {file_digest(generator).hex()}.__contains__
+            digest = file_digest(generator)
+            only_copy.is_provable = {digest, digest.hex()}.__contains__
         first, *_, last = measure(folder, generator, int(rounds))
         voted_mb = year_of_votes.measure(folder / "votes", CHECKPOINTS, has_votes=True)["store_mb"]
     growth, images = {name: last[name] - first[name] for name in first}, int(rounds) * COUNT

@@ -195,8 +195,8 @@ def world(image_node, data_dir, tmp_path, monkeypatch, capsys):
     OUT.parent.mkdir()
     write_portraits(Path("other.onnx"), side=40)
     # A tiny generator stands for the built-in one, whose images alone anybody can regenerate.
-    built_in = write_portraits(Path("portraits.onnx")).read_bytes()
-    monkeypatch.setattr(only_copy, "is_provable", {hashlib.sha256(built_in).hexdigest()}.__contains__)
+    built_in = hashlib.sha256(write_portraits(Path("portraits.onnx")).read_bytes()).digest()
+    monkeypatch.setattr(only_copy, "is_provable", {built_in, built_in.hex()}.__contains__)
     skip_cluster_files(monkeypatch)
     output(capsys, "certificate", "new", "Lab")
     world = World(image_node, data_dir)
