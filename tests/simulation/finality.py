@@ -329,14 +329,14 @@ class WitnessedWorld(World):
             return
         while self._blocks_ahead() > 1.2:  # the empty blocks first pay back what the storm has mined early
             self._pass(60)
-        for _ in range(self.plan.idle_registrations if self._is_fast else 1):
+        for _ in range(self.plan.idle_registrations):
             self._pass(self.events.random.uniform(120, 180))
             limit = IDLE_SECONDS_MAX[self.plan.depth]
             self._note(f"idle_depth_{self.plan.depth}", self._wait_until_final(self._register(), limit))
         before = self.nodes[0].chain.tree.tip.height
         self._pass(600)
         extra = [at for at, _ in self.votes if at >= before and at % BLOCKS_BETWEEN]
-        if extra and self._is_fast:
+        if extra:
             raise Violation(f"an idle network got votes for the blocks {extra}")
 
     def _blocks_ahead(self):
