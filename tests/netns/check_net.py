@@ -43,6 +43,8 @@ STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 class Outcome:
     """What was seen."""
 
+    seconds_max: float
+    """A slower recovery does not count."""
     items: list[dict[str, Any]] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     forks_left: int | None = None
@@ -65,7 +67,7 @@ class Outcome:
 
     @property
     def recovered(self) -> int:
-        return sum(seconds <= watch.RECOVERY_SECONDS for seconds in self.times)
+        return sum(seconds <= self.seconds_max for seconds in self.times)
 
     @property
     def held(self) -> bool:
@@ -80,11 +82,11 @@ class Outcome:
 class Check:
     """One run."""
 
-    def __init__(self, world: World, plan: Sequence[Perturbation]) -> None:
+    def __init__(self, world: World, plan: Sequence[Perturbation], seconds_max: float) -> None:
         self.world = world
         self.network: Network = world.network
         self.plan = plan
-        self.outcome = Outcome()
+        self.outcome = Outcome(seconds_max=seconds_max)
 
     async def run(self) -> None:
         """Start, perturb, judge; whatever happens, no node is left running."""
@@ -192,7 +194,7 @@ def inside(folder: Path, options: argparse.Namespace) -> dict[str, Any]:
         network = found(folder, lan, options.nodes, seed=options.seed)
         world = World(network=network, relay_host=lan.add(RELAY), scratch=folder, old_release=old)
         plan = manifest(seed=options.seed, count=options.perturbations, nodes=options.nodes, kinds=kinds)
-        check = Check(world, plan)
+        check = Check(world, plan, options.within)
         asyncio.run(_until_signal(check))
     outcome = check.outcome
     times = outcome.times
@@ -234,6 +236,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--perturbations", type=int, default=30)
     parser.add_argument("--seed", type=int, default=1, help="of the manifest")
     parser.add_argument("--kinds", type=Kind, nargs="+", default=list(Kind), metavar="KIND")
+    parser.add_argument("--within", type=float, default=watch.RECOVERY_SECONDS, help="seconds for a recovery")
     parser.add_argument("--list", action="store_true", help="print the manifest and exit")
     parser.add_argument("--dir", type=Path, help="new folder, kept, for the logs; default: a temporary one")
     parser.add_argument("--inside", metavar="NAMESPACE", help=argparse.SUPPRESS)
