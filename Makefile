@@ -24,7 +24,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-most test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-gpu check-power check-ray check-false-alarms check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-long test-most test-fast test-lowest simulate lint lint-systems constraints bench check-histories check-store check-service check-producer check-gpu check-power check-ray check-false-alarms check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -39,7 +39,8 @@ ARGS ?=
 MARKS ?=
 WORKERS ?= $(shell echo $$(($$(nproc) + 2)))
 TIMES ?= $(CI)
-IGNORED :=
+listed = $(addprefix tests/,$(shell grep -h '^[a-z]' $(1)))
+IGNORED = $(call listed,tests/long_files.txt)
 KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1
@@ -56,7 +57,7 @@ install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.
 
 SYSTEM := $(shell uname -s)
 ifneq ($(SYSTEM),Linux)
-ifneq ($(filter test test-most test-fast coverage,$(MAKECMDGOALS)),)
+ifneq ($(filter test test-long test-most test-fast coverage,$(MAKECMDGOALS)),)
 $(error the tests need Linux, and this is $(SYSTEM); run them in a container or a virtual machine)
 endif
 endif
@@ -67,7 +68,7 @@ help: ## list the targets
 demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on this machine
 	@$(BIN)/facechain demo $(ARGS)
 
-test: $(VENV)/.dev ## all tests, on all cores
+test: $(VENV)/.dev ## all tests but those of test-long, on all cores
 	@marks='not gpu$(if $(MARKS), and ($(MARKS)))'; \
 	if ! command -v chromium chromium-browser google-chrome >/dev/null; then \
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
@@ -94,10 +95,13 @@ test: $(VENV)/.dev ## all tests, on all cores
 	  echo 'make test: no right to mount a loop device, or no e2fsprogs or iproute2, so the power cuts are left out (as root: apt-get install e2fsprogs iproute2)' >&2; \
 	  marks="$$marks and not power"; \
 	fi; \
-	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" $(if $(TIMES),-p support.processor_times --durations=15 --durations-min=2) $(IGNORED) $(ARGS)
+	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" $(if $(TIMES),-p support.processor_times --durations=15 --durations-min=2) $(addprefix --ignore=,$(IGNORED)) $(ARGS)
 
-test-most: IGNORED = $(addprefix --ignore=tests/,$(shell grep '^[a-z]' tests/expensive_files.txt))
-test-most: test ## nine tests in ten, in half the time: all but the files in tests/expensive_files.txt
+test-long: ## the longest rehearsals of whole procedures: the files in tests/long_files.txt
+	@$(MAKE) test IGNORED= ARGS='$(call listed,tests/long_files.txt) '"$$ARGS"
+
+test-most: IGNORED += $(call listed,tests/expensive_files.txt)
+test-most: test ## nine tests in ten, in little more than half the time: make test without the files in tests/expensive_files.txt
 
 test-fast: $(VENV)/.test ## the README's story on real nodes, and most unit tests; needs no PyTorch and no root
 	@trap 'echo "$(LEFT_OUT)"' EXIT; \
