@@ -51,6 +51,7 @@ def sizes(producer, miner, validator):
         "blocks": height,
         "producer": allocated(producer),
         "outbox": allocated(producer / "outbox"),
+        "image_index": (producer / "image-index.sqlite").stat().st_blocks * 512,
         "miner": allocated(miner.data_dir),
         "validator": allocated(validator.data_dir),
         "store_in_use": read_stats(validator.data_dir / "store").used_bytes,
