@@ -64,7 +64,7 @@ class Checks:
     def tests(self):
         command = [sys.executable, "-m", "pytest", "-q", "-m", "gpu", str(Path(__file__).parent)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stdout[-6_000:]
+        assert done.returncode == 0, done.stdout[-6_000:] or done.stderr[-2_000:]
         return {"result": done.stdout.splitlines()[-1]}
 
     def generate(self, name):

@@ -32,6 +32,23 @@ def test_it_compiles_for_a_card_to_unsigned_words_of_32_bits(
     assert [wrong for wrong in ("xi64", "shrsi") if wrong in built["ttir"]] == []
 
 
+@pytest.mark.slow
+def test_one_compiled_kernel_serves_every_number_of_nonces() -> None:
+    """Triton compiles a kernel again for each new specialisation of its arguments."""
+    import torch
+    from triton.backends.compiler import GPUTarget
+    from triton.compiler import make_backend
+    from triton.runtime.jit import create_function_from_signature
+
+    from facechain.node.mining.cuda import AT_ONCE, _find
+
+    backend = make_backend(GPUTarget("cuda", 80, 32))
+    bind = create_function_from_signature(_find.signature, _find.params, backend)
+    words, found = torch.zeros(17, dtype=torch.uint32), torch.zeros(1, dtype=torch.int32)
+    specialisations = {tuple(bind(words, count, found)[1]) for count in (1, 1_000, 1_024, AT_ONCE)}
+    assert len(specialisations) == 1
+
+
 def test_it_finds_what_the_plain_search_finds() -> None:
     """The search compares itself when it is opened. Triton looks only once, when it is imported, how it is to run."""
     environment = {"TRITON_INTERPRET": "1", "PYTHONPATH": IMPORT_ROOT}
