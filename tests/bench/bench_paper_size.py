@@ -1,7 +1,7 @@
 """One batch of the paper's size, from its generation until two nodes have all its files; prints a JSON line.
 
 `facechain produce` makes IMAGES (default 202,599) faces of `celeba-32` in 125 clusters, and submits them to a test
-network. That takes about 20 minutes of processor time and 4 GB of disk, so only `make bench BENCH=paper_size` runs it.
+network. That takes about 15 minutes of processor time and 4 GB of disk, so only `make bench BENCH=paper_size` runs it.
 
 A step lasts from its first progress report to the first report of the next one, so `generate` includes the files that
 are written meanwhile. Clustering runs in a thread, so it is also timed with that thread's own clock. A node's cost for each image leaves out what the node
