@@ -65,7 +65,7 @@ def _rotate_right(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
     return (word >> bits) | (word << (32 - bits))
 
 
-# By default, Triton would compile again, for seconds, when `count` is 1 or no multiple of 16.
+# By default, Triton would spend seconds recompiling when `count` is 1 or not a multiple of 16.
 @triton.jit(do_not_specialize=["count"])  # type: ignore[untyped-decorator]
 def _find(words: tl.tensor, count: tl.tensor, found: tl.tensor) -> None:
     """The GPU kernel: hash `count` consecutive nonces, and store the offset of the first promising one in `found`.
