@@ -50,7 +50,7 @@ BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests
 BY_FILE := --maxprocesses 8 --dist loadfile --no-loadscope-reorder
 README_STORY := tests/functional/manual/test_tutorials.py::test_readme
 LEFT_OUT := Left out: training and all else that needs PyTorch, slow unit tests, the other tests with nodes, \
-  simulations, attacks, fuzzing, the browser, and the data of earlier releases. make test runs them.
+  simulations, attacks, fuzzing, the browser, and the data of earlier releases. make test and make test-long run them.
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
   || $(PIP) install --quiet $(PIP_ARGS) --no-deps invisible-watermark==0.2.0 >&2
@@ -97,8 +97,8 @@ test: $(VENV)/.dev ## all tests but those of test-long, on all cores
 	fi; \
 	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" $(if $(TIMES),-p support.processor_times --durations=15 --durations-min=2) $(addprefix --ignore=,$(IGNORED)) $(ARGS)
 
-test-long: ## the longest rehearsals of whole procedures: the files in tests/long_files.txt
-	@$(MAKE) test IGNORED= ARGS='$(call listed,tests/long_files.txt) '"$$ARGS"
+test-long: ## the longest end-to-end tests: the files in tests/long_files.txt
+	@$(MAKE) test IGNORED= ARGS='$(call listed,tests/long_files.txt) '"$${ARGS:-}"
 
 test-most: IGNORED += $(call listed,tests/expensive_files.txt)
 test-most: test ## nine tests in ten, in little more than half the time: make test without the files in tests/expensive_files.txt
@@ -144,7 +144,7 @@ lint-systems: $(VENV)/.dev ## mypy --strict for macOS and for Windows (minutes t
 	  $(BIN)/mypy --platform $$platform --cache-dir .mypy_cache/$$platform; \
 	done
 
-constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGES=… those alone. Then run make lint test
+constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGES=… those alone. Then run make lint test test-long
 	@$(BIN)/uv pip compile --quiet --universal --python-version $(PYTHON_VERSION) --extra producer --extra dev \
 	  --no-annotate --custom-compile-command 'make constraints' --output-file constraints.txt \
 	  $(if $(PACKAGES),$(addprefix --upgrade-package=,$(PACKAGES)),--upgrade) pyproject.toml

@@ -27,7 +27,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     if config.args_source is pytest.Config.ArgsSource.TESTPATHS:
-        terminalreporter.write_line("These are the fast tests. `make test` installs PyTorch, and runs all.")
+        terminalreporter.write_line("These are the fast tests. `make test` installs PyTorch, and runs more.")
 
 
 def _skip_if_a_package_is_missing(

@@ -1,6 +1,7 @@
 """The Makefile names its targets, and says what is wrong with a Python that will not do."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -37,6 +38,21 @@ def test_help_lists_every_target_that_is_no_file() -> None:
     )
     assert listed == set(phony)
     assert listed >= {"demo", "test", "lint", "bench", "clean"}
+
+
+@pytest.mark.parametrize("arguments", [[], ["ARGS=-k 'a or b'"]])
+def test_the_long_tests_are_exactly_those_that_make_test_skips(arguments: list[str]) -> None:
+    def pytest_line(target: str) -> str:
+        done = make("--dry-run", target, *arguments, cwd=ROOT, path=os.environ["PATH"])
+        assert done.returncode == 0, done.stderr
+        line = done.stdout.splitlines()[-1].strip()
+        assert line.endswith("-k 'a or b'") == bool(arguments)
+        return line
+
+    skipped = re.findall(r"--ignore=(\S+)", pytest_line("test"))
+    assert skipped
+    assert [name for name in skipped if not (ROOT / name).is_file()] == []
+    assert re.findall(r"\S*tests/\S+", pytest_line("test-long")) == skipped
 
 
 @pytest.mark.parametrize("named", [[], ["PYTHON=python3"]])
