@@ -101,7 +101,7 @@ test-long: ## the longest end-to-end tests: the files in tests/long_files.txt
 	@$(MAKE) test IGNORED= ARGS='$(call listed,tests/long_files.txt) '"$${ARGS:-}"
 
 test-most: IGNORED += $(call listed,tests/expensive_files.txt)
-test-most: test ## nine tests in ten, in little more than half the time: make test without the files in tests/expensive_files.txt
+test-most: test ## nine tests in ten: make test without the files in tests/expensive_files.txt
 
 test-fast: $(VENV)/.test ## the README's story on real nodes, and most unit tests; needs no PyTorch and no root
 	@trap 'echo "$(LEFT_OUT)"' EXIT; \
