@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-PREVIOUS_RELEASE: Final = "e8d7bb13861a1621890f139258828097c0f5c52b"
-"""The commit of 0.16.0. Each release updates it."""
+PREVIOUS_RELEASE: Final = "b4c2c454b0325c229bf7e79678700f069f614ad0"
+"""The commit of 0.17.0. Each release updates it."""
 
 
 def old_release(repository: Path, folder: Path) -> Path | None:

@@ -38,7 +38,7 @@ def test_every_recorded_answer_is_given(environment: Path, release: str) -> None
 
 
 def test_every_release_has_a_record() -> None:
-    commits = "7d22a30 a9bab1c 4f1e3ac e04cdb3 df6eb01 75fde83 1c44f9f 152002d a69a223 b828913 2c3fc13 b670e07 03173fc d6532dd ddb51e8 e8d7bb1"
+    commits = "7d22a30 a9bab1c 4f1e3ac e04cdb3 df6eb01 75fde83 1c44f9f 152002d a69a223 b828913 2c3fc13 b670e07 03173fc d6532dd ddb51e8 e8d7bb1 b4c2c45"
     assert set(commits.split()) <= set(RELEASES)
 
 
