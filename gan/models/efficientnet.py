@@ -151,7 +151,9 @@ def normalized(images: Tensor) -> Tensor:
     The Lite weights were trained with (x - 127) / 128 instead. Released figures and generators depend on this
     normalisation, so it stays.
     """
-    mean, deviation = images.new_tensor((IMAGENET_MEAN, IMAGENET_STD))[:, :, None, None]
+    # The values are filled in on the images' device, because a copy from the host would wait for a GPU.
+    values = torch.stack([images.new_full((), value) for value in (*IMAGENET_MEAN, *IMAGENET_STD)])
+    mean, deviation = values.view(2, -1, 1, 1)
     return images.sub(mean).div(deviation)
 
 

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from facechain.gan.base.uploads import upload
 from facechain.media.portraits.codes import COLUMNS, DIMENSION, REQUESTED
 from facechain.media.portraits.options import ATTRIBUTES
 
@@ -51,7 +52,7 @@ def input_matrix() -> tuple[Tensor, Tensor, Tensor]:
 
 def network_inputs(codes: Tensor) -> Tensor:
     """Apply `input_matrix` to codes (N, DIMENSION)."""
-    matrix, offsets, limits = (part.to(codes) for part in input_matrix())
+    matrix, offsets, limits = (upload(part.to(codes.dtype), codes.device) for part in input_matrix())
     return functional.linear(codes, matrix, offsets).clamp(-limits, limits)
 
 

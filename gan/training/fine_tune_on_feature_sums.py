@@ -23,7 +23,7 @@ from facechain.gan.real_faces.datasets import HALF_RANGE
 
 from .frechet_loss import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, RealMoments
 from .moment_matching import MatchingTrainer, Teacher
-from .step import derive
+from .step import Draws, derive
 
 AXES: Final = 128
 TEACHER: Final = "patterns"
@@ -103,10 +103,13 @@ class AdaptingTrainer(MatchingTrainer):
             _make_grey(self.average.module)
         super().run_step()
 
-    def _real_batch(self, draw: torch.Generator) -> Tensor:
+    def _draw_real(self, draw: torch.Generator) -> Draws:
+        return {}
+
+    def _real_batch(self, draws: Draws) -> Tensor:
         return torch.empty(0)
 
-    def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
+    def _update_discriminator(self, real: Tensor, fake: Tensor, draws: Draws) -> None:
         """Skip the discriminator's update, which would need real images."""
 
     def _update_generator(self, real: Tensor, fake: Tensor) -> None:

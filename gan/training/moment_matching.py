@@ -31,7 +31,7 @@ from .frechet_loss import (
     GeneratedMoments,
     RealMoments,
 )
-from .step import Trainer, derive
+from .step import Draws, Trainer, derive
 
 REAL_IMAGES = 3_000
 """Number of random training faces used to compute the feature mean and covariance that the generator must match."""
@@ -101,8 +101,8 @@ class MatchingTrainer(Trainer):
             "persons": Teacher(FaceEmbedding().to(where), axes_max=48, share=0.3),
         }
 
-    def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
-        self._update_discriminator(real, fake.detach(), noise)
+    def _update_both(self, real: Tensor, fake: Tensor, draws: Draws) -> None:
+        self._update_discriminator(real, fake.detach(), draws)
         self._update_generator(real, fake)
 
     def _update_generator(self, real: Tensor, fake: Tensor) -> None:

@@ -2,6 +2,9 @@
 
 Every random choice of step *k* is drawn from (seed, k), so a run that was killed and resumed
 takes exactly the steps an uninterrupted one takes.
+
+A step has two halves. The host makes all random choices (`_draw`), and the device then computes with them (`_learn`).
+The second half reads nothing back, so the host can prepare the next step while a GPU is still busy with this one.
 """
 
 import hashlib
@@ -17,6 +20,7 @@ from torch.nn import functional
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
 from facechain.gan.base.malloc_tuning import keep_large_blocks
+from facechain.gan.base.uploads import upload
 from facechain.gan.models.checkpoints import state_tensors
 from facechain.gan.models.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
 from facechain.gan.models.ema import AveragedModel
@@ -31,6 +35,8 @@ from .distributed import ALONE, ProcessGroup
 from .starting_weights import StartingWeights
 
 Network = Callable[[Tensor], Tensor]
+Draws = dict[str, Tensor]
+"""The random choices of one step, by name."""
 
 LOSS_NAMES = ("d_loss", "g_loss", "d_real", "d_fake", "penalty")
 MOMENT_MAX = 1e4
@@ -160,57 +166,83 @@ class Trainer:
         self._settings = settings_at(config, self.images_seen)
         _apply(self._settings, self._g_adam, share=config.optimizer.generator_share)
         _apply(self._settings, self._d_adam)
-        draw = torch.Generator().manual_seed(derive(config.seed, "step", self.step))
-        where = self.device.torch_device
-        real = self._real_batch(draw)
-        latents = torch.randn(config.batch, config.generator.latent_dimension, generator=draw)
-        noise = torch.rand(2, config.batch, generator=draw)[:, self._share].to(where)
-        learns = self.images_seen >= config.discriminator_lead_images
-        with self.device.autocast(), torch.set_grad_enabled(learns):
-            fake = self._generate(latents[self._share].to(where))
-            if config.shift:
-                moves = torch.randint(2 * config.shift + 1, (2, config.batch, 2), generator=draw)
-                real = self._shift_real(real, moves[0, self._share])
-                fake = shifted(fake, moves[1, self._share], reach=config.shift)
-        if learns and config.loss.single_pass:
-            self._update_both(real, fake, noise)
-        else:
-            self._update_discriminator(real, fake.detach(), noise)
-            if learns:
-                self._update_generator(real, fake)
+        self._learn({name: upload(part, self.device.torch_device) for name, part in self._draw().items()})
+        self._penalties += self._is_penalised
         self._end_step()
+
+    @property
+    def _generator_learns(self) -> bool:
+        return self.images_seen >= self.config.discriminator_lead_images
+
+    @property
+    def _is_penalised(self) -> bool:
+        return self._settings.penalty_weight > 0 and self.step % self.config.loss.penalty_interval == 0
+
+    def _draw(self) -> Draws:
+        """Make this step's random choices on the host, and return this process's share of them."""
+        config, share = self.config, self._share
+        draw = torch.Generator().manual_seed(derive(config.seed, "step", self.step))
+        of_real = self._draw_real(draw)
+        draws = {
+            "latents": torch.randn(config.batch, config.generator.latent_dimension, generator=draw)[share],
+            "smoothing": torch.rand(2, config.batch, generator=draw)[:, share],
+        }
+        if config.shift:
+            moves = torch.randint(2 * config.shift + 1, (2, config.batch, 2), generator=draw)
+            draws["real_moves"], draws["fake_moves"] = moves[:, share]
+        return draws | of_real
+
+    def _draw_real(self, draw: torch.Generator) -> Draws:
+        """Choose this step's real images. The result takes precedence over the step's other draws."""
+        seed_of = partial(derive, self.config.seed, "epoch")
+        indices = self._batch_order(self.step, batch=self.config.batch, seed_of=seed_of)
+        return {
+            "rows": torch.from_numpy(indices[self._share]),
+            "flips": (torch.rand(self.config.batch, generator=draw) < FLIPPED)[self._share],
+        }
+
+    def _learn(self, draws: Draws) -> None:
+        """Update both networks with this step's `draws`, which are on the device."""
+        config, real = self.config, self._real_batch(draws)
+        with self.device.autocast(), torch.set_grad_enabled(self._generator_learns):
+            fake = self._generate(draws["latents"])
+            if config.shift:
+                real = shifted(real, draws["real_moves"], reach=config.shift)
+                fake = shifted(fake, draws["fake_moves"], reach=config.shift)
+        if self._generator_learns and config.loss.single_pass:
+            self._update_both(real, fake, draws)
+        else:
+            self._update_discriminator(real, fake.detach(), draws)
+            if self._generator_learns:
+                self._update_generator(real, fake)
 
     def _end_step(self) -> None:
         self.step += 1
         self.average.update(self.generator, images_seen=self.images_seen, batch=self.config.batch)
         self._counted += 1
 
-    def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:
-        return shifted(real, moves, reach=self.config.shift)
-
-    def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
+    def _update_both(self, real: Tensor, fake: Tensor, draws: Draws) -> None:
         """Update the generator and the discriminator from a single discriminator pass.
 
         The generator's gradient is based on the discriminator's weights from before the update.
         """
         points = fake.detach().requires_grad_()
-        on_real, on_fake = self._pass_discriminator(real, points, noise)
+        on_real, on_fake = self._pass_discriminator(real, points, draws)
         if points.grad is None:
             raise RuntimeError("the discriminator's loss does not depend on the generated images")
         share = generator_share(on_real, on_fake)[:, None, None, None]
         self._step_generator(fake, points.grad * share)
         self._sums["g_loss"] += generator_loss(self.config.loss, on_real, on_fake)
 
-    def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
-        self._pass_discriminator(real, fake, noise)
+    def _update_discriminator(self, real: Tensor, fake: Tensor, draws: Draws) -> None:
+        self._pass_discriminator(real, fake, draws)
 
-    def _pass_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> tuple[Tensor, Tensor]:
+    def _pass_discriminator(self, real: Tensor, fake: Tensor, draws: Draws) -> tuple[Tensor, Tensor]:
         """Update the discriminator, and return its scores for the `real` and the `fake` images.
 
-        `noise` has the uniform random numbers for label smoothing. If `fake` requires a gradient, this also
-        fills `fake.grad`.
+        If `fake` requires a gradient, this also fills `fake.grad`.
         """
-        loss_config = self.config.loss
+        loss_config, noise = self.config.loss, draws["smoothing"]
         with self.device.autocast():
             if self.config.discriminator.family is Family.PERCEPTUAL:
                 # Score them separately, because its batch norm would mix real and fake images.
@@ -219,12 +251,10 @@ class Trainer:
                 on_real, on_fake = self._score(torch.cat([real, fake])).chunk(2)
         loss = discriminator_loss(loss_config, on_real, on_fake, real_noise=noise[0], fake_noise=noise[1])
         total = loss
-        weight = self._settings.penalty_weight
-        if weight > 0 and self.step % loss_config.penalty_interval == 0:
+        if self._is_penalised:
             both = gradient_penalty(self.discriminator, torch.cat([real, fake])) * 2.0
-            total = loss + 0.5 * weight * loss_config.penalty_interval * both
+            total = loss + 0.5 * self._settings.penalty_weight * loss_config.penalty_interval * both
             self._sums["penalty"] += both.detach()
-            self._penalties += 1
         self._d_adam.zero_grad(set_to_none=True)
         total.backward()  # type: ignore[no-untyped-call]
         self.group.average_gradients(self.discriminator.parameters())
@@ -255,15 +285,10 @@ class Trainer:
         self.group.average_gradients(self.generator.parameters())
         self._g_adam.step()
 
-    def _real_batch(self, draw: torch.Generator) -> Tensor:
-        seed_of = partial(derive, self.config.seed, "epoch")
-        indices = self._batch_order(self.step, batch=self.config.batch, seed_of=seed_of)
-        chosen = torch.from_numpy(indices[self._share])
-        flips = (torch.rand(self.config.batch, generator=draw) < FLIPPED)[self._share]
-        where = self.device.torch_device
-        batch = self._images[chosen.to(where)].float().div_(HALF_RANGE).sub_(1.0)
+    def _real_batch(self, draws: Draws) -> Tensor:
+        batch = self._images[draws["rows"]].float().div_(HALF_RANGE).sub_(1.0)
         if self.config.flip:
-            batch = torch.where(flips.to(where)[:, None, None, None], batch.flip(3), batch)
+            batch = torch.where(draws["flips"][:, None, None, None], batch.flip(3), batch)
         return batch.contiguous(memory_format=torch.channels_last)
 
     def take_mean_losses(self) -> dict[str, float]:
@@ -322,13 +347,12 @@ def shifted(images: Tensor, by: Tensor, *, reach: int) -> Tensor:
     `by` (N, 2) has each image's row and column offset, from 0 to 2 * `reach`. An offset of `reach` means no
     shift.
     """
-    side = images.shape[-1]
+    count, channels, _, side = images.shape
     padded = functional.pad(images, (reach,) * 4, mode="replicate")
-    moved = [
-        image[:, row : row + side, column : column + side]
-        for image, (row, column) in zip(padded.unbind(), by.tolist(), strict=True)
-    ]
-    return torch.stack(moved).contiguous(memory_format=torch.channels_last)
+    rows, columns = (by[:, :, None] + torch.arange(side, device=by.device)).unbind(1)
+    moved = padded.gather(2, rows[:, None, :, None].expand(count, channels, side, side + 2 * reach))
+    moved = moved.gather(3, columns[:, None, None, :].expand(count, channels, side, side))
+    return moved.contiguous(memory_format=torch.channels_last)
 
 
 def _apply(settings: StepHyperparameters, adam: torch.optim.Adam, *, share: float = 1.0) -> None:

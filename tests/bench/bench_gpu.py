@@ -20,8 +20,6 @@ import tempfile
 import time
 from dataclasses import replace
 from functools import partial
-from importlib import import_module
-from importlib.util import find_spec
 from itertools import count
 from pathlib import Path
 
@@ -49,32 +47,27 @@ def rate(step, images, *, wait=lambda: None, warm_up=4):
     raise AssertionError
 
 
-def module(now, before):
-    return import_module(f"facechain.gan.{now if find_spec('facechain.gan.models') else before}")
-
-
 def open_trainer(name):
-    presets, config_types = module("models.presets", "model.presets"), module("models.config", "model.config")
-    config = presets.PRESETS[name.removesuffix("+dp")]
+    from facechain.gan.base.device import open_device
+    from facechain.gan.models.config import PrivacyConfig, PrivacyUnit
+    from facechain.gan.models.presets import PRESETS as CONFIGS
+    from facechain.gan.real_faces.datasets import FaceSet
+    from facechain.gan.training.dp.adjust_config import private_recipe
+    from facechain.gan.training.dp.secret_noise import Secret
+    from facechain.gan.training.dp.step import PrivateTrainer
+    from facechain.gan.training.step import Trainer
+
+    config = CONFIGS[name.removesuffix("+dp")]
     side = config.generator.resolution
     images = np.random.default_rng(0).integers(0, 256, (20_000, side, side, 3), np.uint8)
-    device = module("base.device", "device").open_device(DEVICE, bf16=config.bf16 and "+dp" not in name)
+    device = open_device(DEVICE, bf16=config.bf16 and "+dp" not in name)
     if "+dp" not in name:
-        return module("training.step", "training.step").Trainer(config, images, device)
-    privacy = config_types.PrivacyConfig(
-        unit=config_types.PrivacyUnit.IMAGE, epsilon=10, delta=1e-5, noise_multiplier=1.0
-    )
-    config = import_module("facechain.gan.training.dp.adjust_config").private_recipe(
-        replace(config, privacy=privacy)
-    )
+        return Trainer(config, images, device)
+    privacy = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=10, delta=1e-5, noise_multiplier=1.0)
     names = tuple(map(str, range(len(images))))
-    faces = module("real_faces.datasets", "data.datasets").FaceSet(
-        images=images, identities=names, names=names, digest="", source=""
-    )
-    secret = import_module("facechain.gan.training.dp.secret_noise").Secret(key=bytes(32))
-    return import_module("facechain.gan.training.dp.step").PrivateTrainer(
-        config, faces, device, secret=secret
-    )
+    faces = FaceSet(images=images, identities=names, names=names, digest="", source="")
+    config = private_recipe(replace(config, privacy=privacy))
+    return PrivateTrainer(config, faces, device, secret=Secret(key=bytes(32)))
 
 
 def training():
@@ -100,15 +93,11 @@ def captured(trainer):
         torch.optim.Adam(network.parameters(), lr=1e-4, fused=True, capturable=True)
         for network in (trainer.generator, trainer.discriminator)
     )
-    real, smoothing = trainer._real_batch(torch.Generator()), torch.rand(2, config.batch).to(where)
-    latents = torch.randn(config.batch, config.generator.latent_dimension).to(where)
+    draws = {name: part.to(where) for name, part in trainer._draw().items()}
 
     def steps():
         for _ in range(config.loss.penalty_interval):
-            with trainer.device.autocast():
-                fake = trainer.generator(latents)
-            trainer._update_discriminator(real, fake.detach(), smoothing)
-            trainer._update_generator(real, fake)
+            trainer._learn(draws)
             trainer._end_step()
 
     graph, stream = torch.cuda.CUDAGraph(), torch.cuda.Stream(where)

@@ -11,6 +11,8 @@ PyTorch's extension points consult it: a function mode answers the calls that na
 checks the operands of each operator, also in backward passes. This finds misplaced tensors and wrong settings. It
 says nothing about real kernels, their rounding, NCCL, `--compile`, memory or speed. It relies on private parts of
 PyTorch, so an upgrade may need a repair here.
+
+`machine.waits` counts the calls that would make the host wait until a real card has finished its queued work.
 """
 
 import sys
@@ -20,7 +22,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from types import SimpleNamespace
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import pytest
 import torch
@@ -36,6 +38,12 @@ INDEXED = {"index", "index_put", "index_put_", "_index_put_impl_"}
 """The operators whose second argument, the indices, may stay on the host."""
 COMPOSITE = {"conv2d", "conv_transpose2d", "linear"}
 """The operators that inference mode hands to a dispatch mode before they are decomposed."""
+WAITING = {
+    *("_local_scalar_dense", "is_nonzero", "equal", "allclose"),
+    *("nonzero", "masked_select", "_unique2", "unique_consecutive", "bincount"),
+    *("_linalg_eigh", "_linalg_svd", "_linalg_check_errors"),
+}
+"""The operators that wait for a card: for a value, for the size of their result, or to report an error."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,7 +83,23 @@ class Machine:
         """By device, such as "cuda:0" or "cpu"."""
         self.precisions = Counter()
         """The convolutions on cards, by "float32", "tf32" or "bfloat16"."""
+        self.waits = Counter()
+        """By the name of the call."""
         self._devices = WeakKeyDictionary()
+        self._pinned = WeakSet()
+
+    def pin(self, tensor):
+        self._pinned.add(_storage(tensor))
+        return tensor
+
+    def is_pinned(self, tensor):
+        return _storage(tensor) in self._pinned
+
+    def note_copy(self, tensor, source, target, *, non_blocking):
+        """Count a copy between the host and a card as a wait, unless it is queued and the host's memory is pinned."""
+        is_queued = non_blocking and (source != HOST or self.is_pinned(tensor))
+        if source != target and HOST in {source, target} and not is_queued:
+            self.waits["copy"] += 1
 
     def device_of(self, tensor):
         """Return a tensor's device. None means that PyTorch made it internally, so that it fits anywhere."""
@@ -129,6 +153,14 @@ class _DeviceArguments(TorchFunctionMode):
             return answers[attribute] if attribute in answers else function(*args)
         if card and name in {"numpy", "__array__"}:
             raise TypeError(f"can't convert {card} device type tensor to numpy. Use Tensor.cpu() first.")
+        if name == "pin_memory":
+            return args[0] if machine.is_pinned(args[0]) else machine.pin(args[0].clone())
+        if kwargs.pop("pin_memory", False):
+            return machine.pin(self._create(function, args, kwargs, None))
+        if (card and name in {"tolist", "new_tensor"}) or (
+            name in {"tensor", "as_tensor"} and _names_card(kwargs)
+        ):
+            machine.waits[name] += 1
         if function is torch.Tensor.to:
             return self._move(*args, **kwargs)
         if function in {torch.Tensor.cpu, torch.Tensor.cuda}:
@@ -153,7 +185,7 @@ class _DeviceArguments(TorchFunctionMode):
         )
 
     def _move(self, tensor, *args, copy=False, **kwargs):
-        named, dtype, _, layout = torch._C._nn._parse_to(*args, **kwargs)
+        named, dtype, non_blocking, layout = torch._C._nn._parse_to(*args, **kwargs)
         if args and isinstance(args[0], torch.Tensor):
             named = self.machine.card_of(args[0]) or HOST
         source = self.machine.card_of(tensor) or HOST
@@ -161,6 +193,7 @@ class _DeviceArguments(TorchFunctionMode):
         form = {"dtype": dtype or tensor.dtype, "memory_format": layout or torch.preserve_format}
         if target.type == "meta":
             return tensor.to(target, **form)
+        self.machine.note_copy(tensor, source, target, non_blocking=non_blocking)
         return self.machine.allocate(tensor.to(copy=copy or target != source, **form), target, tensor)
 
 
@@ -178,12 +211,27 @@ class _Operators(TorchDispatchMode):
         device = next(filter(None, map(machine.card_of, operands)), None)
         if device and name not in COPIES:
             self._check(name, device, args, kwargs)
+        if device:
+            self._count_waits(name, args, kwargs)
         if name == "convolution":
             machine.convolutions[str(device or HOST)] += 1
             args = self._at_precision(machine.cards[device.index], args) if device else args
         if device is None and any(tensor.dim() and machine.device_of(tensor) for tensor in operands):
             device = HOST
         return machine.allocate(operator(*args, **kwargs), device, operands)
+
+    def _count_waits(self, name, args, kwargs):
+        machine = self.machine
+        indices = _dense(args[1]) if name in INDEXED else []
+        if name in WAITING or any(
+            own.dtype is torch.bool or machine.device_of(own) == HOST for own in indices
+        ):
+            machine.waits[name] += 1
+        elif name == "copy_" and args[1].dim():
+            target, source = map(machine.device_of, args[:2])
+            machine.note_copy(
+                args[1], source, target, non_blocking=any(args[2:]) or kwargs.get("non_blocking")
+            )
 
     def _check(self, name, device, args, kwargs):
         changed = _dense(args[0]) if name.endswith("_") else []
@@ -209,6 +257,10 @@ class _Operators(TorchDispatchMode):
             )
         self.machine.precisions[precision] += 1
         return args
+
+
+def _names_card(kwargs):
+    return str(kwargs.get("device")).startswith("cuda")
 
 
 def _allows_tf32():
@@ -237,7 +289,7 @@ def pretend_cuda(*cards):
         "current_device": lambda: machine.current,
         "set_device": machine.set_device,
         "get_device_properties": machine.properties,
-        "synchronize": lambda *_: None,
+        "synchronize": lambda *_: machine.waits.update(["synchronize"]),
         "is_current_stream_capturing": lambda: False,
         "_check_bf16_tensor_supported": lambda _: True,  # every card can store bfloat16
     }

@@ -7,6 +7,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from facechain.gan.base.uploads import upload
 from facechain.gan.models.portrait_code import SIDE
 from facechain.gan.training.frechet_loss import LEAST
 
@@ -45,7 +46,7 @@ def shared_error(fake: Tensor, real: Tensor) -> Tensor:
 
 def pixel_loss(fake: Tensor, real: Tensor) -> Tensor:
     """Return the mean error, mostly at a quarter of the resolution, since a code says little about finer detail."""
-    error = (fake - real) * FOCUS.to(fake.device)
+    error = (fake - real) * upload(FOCUS, fake.device)
     coarse = functional.avg_pool2d(error, 4)
     edges = coarse.diff(dim=2).abs().mean() + coarse.diff(dim=3).abs().mean()
     return 0.3 * error.abs().mean() + 0.4 * coarse.abs().mean() + 0.3 * edges

@@ -21,6 +21,7 @@ from torch.nn import functional
 
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import ConfigError
+from facechain.gan.base.uploads import upload
 from facechain.gan.models.checkpoints import state_tensors
 from facechain.gan.models.config import TrainingConfig
 from facechain.gan.models.face_embedding import FaceEmbedding
@@ -202,7 +203,7 @@ class PortraitTrainer(Trainer):
             real_scores, real_layers = self._judge.judge(view.of(real))
         margins = self._margins(fake=fake_scores, real=real_scores)
         redrawn = [layer[: len(real)] for layer in fake_layers]
-        focus = view.of(FOCUS[None, None]).to(fake.device)
+        focus = upload(view.of(FOCUS[None, None]), fake.device)
         return {
             "features": feature_distances(
                 [focused(layer, focus) for layer in redrawn],
@@ -278,7 +279,7 @@ class PortraitTrainer(Trainer):
         return (images + 1) * gain[:, None, None, None] - 1
 
     def _tensor(self, array: NDArray[np.generic]) -> Tensor:
-        return torch.from_numpy(array).to(self.device.torch_device)
+        return upload(torch.from_numpy(array), self.device.torch_device)
 
     def state(self) -> dict[str, object]:
         drawing, judging = self._optimizers

@@ -40,6 +40,8 @@ A single floating-point sample would leave gaps in the possible values that an a
 """
 UNIT_BITS = 53
 _NONCE = bytes(16)
+_ZEROS = memoryview(bytes(2**20))
+"""Encrypting zeros gives the cipher's stream. One block that is used again and again stays in the processor's cache."""
 _COMMITMENT = b"facechain/dataset-commitment/v1"
 
 
@@ -51,9 +53,16 @@ class Secret:
 
     def words(self, purpose: str, step: int, count: int) -> NDArray[np.uint64]:
         """Return `count` pseudorandom 64-bit integers, determined by this secret key, `purpose` and `step`."""
+        words = np.empty(count, np.uint64)
+        self.fill(purpose, step, words)
+        return words
+
+    def fill(self, purpose: str, step: int, words: NDArray[np.uint64]) -> None:
+        """Overwrite an array of 64-bit integers with the values that `words` returns. Other threads run meanwhile."""
         derived = hmac.digest(self.key, f"facechain/private/{purpose}/{step}".encode(), "sha256")
-        stream = Cipher(ChaCha20(derived, _NONCE), mode=None).encryptor().update(bytes(8 * count))
-        return np.frombuffer(stream, dtype="<u8").astype(np.uint64, copy=False)
+        stream, target = Cipher(ChaCha20(derived, _NONCE), mode=None).encryptor(), words.data.cast("B")
+        for start in range(0, len(target), len(_ZEROS)):
+            stream.update_into(_ZEROS[: len(target) - start], target[start:])
 
     def sample(self, step: int, *, records: int, rate: float) -> NDArray[np.int64]:
         """Draw the Poisson sample of one DP-SGD step: each index below `records` is included with probability `rate`."""
@@ -62,20 +71,32 @@ class Secret:
 
     def noise(self, step: int, count: int) -> Tensor:
         """Return the privacy noise for training step number `step`: `count` standard normal values in float64."""
-        half = -(-count // 2)
-        words = self.words("noise", step, 2 * SUMMED * half) >> np.uint64(64 - UNIT_BITS)
-        units = (torch.from_numpy(words.astype(np.float64)) + 0.5).mul_(2.0**-UNIT_BITS)
-        radius, angle = units.view(2, SUMMED, half)
-        radius = radius.log().mul_(-2.0).sqrt_()
-        angle = angle * (2.0 * torch.pi)
-        both = torch.cat([(radius * angle.cos()).sum(0), (radius * angle.sin()).sum(0)])
-        values: Tensor = both[:count] / SUMMED**0.5
-        return values
+        words = self.words("noise", step, noise_words(count))
+        return normal_values(torch.from_numpy(words.view(np.int64)), count)
 
     @property
     def fingerprint(self) -> str:
         """A hash in hex that identifies this secret noise key without revealing it."""
         return hmac.digest(self.key, b"facechain/private/fingerprint", "sha256").hex()
+
+
+def noise_words(count: int) -> int:
+    """Return the number of random 64-bit words that `count` values of noise need."""
+    return 2 * SUMMED * -(-count // 2)
+
+
+def normal_values(words: Tensor, count: int) -> Tensor:
+    """Turn random int64 `words` into `count` standard normal values in float64, on the device of the words.
+
+    This is the Box-Muller transform of each word's highest `UNIT_BITS` bits.
+    """
+    highest = (words >> (64 - UNIT_BITS)).bitwise_and_(2**UNIT_BITS - 1)  # the shift copies the sign bit
+    radius, angle = highest.double().add_(0.5).mul_(2.0**-UNIT_BITS).view(2, SUMMED, -1)
+    radius = radius.log_().mul_(-2.0).sqrt_()
+    angle = angle.mul_(2.0 * torch.pi)
+    both = torch.cat([angle.cos().mul_(radius).sum(0), angle.sin_().mul_(radius).sum(0)])
+    values: Tensor = both[:count] / SUMMED**0.5
+    return values
 
 
 def require_secret(secret: Secret | None) -> Secret:

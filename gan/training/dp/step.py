@@ -11,6 +11,7 @@ numbers never depend on the sample.
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
 
@@ -32,9 +33,10 @@ from facechain.gan.base.device import Device, full_precision
 from facechain.gan.base.errors import CheckpointError, ConfigError, PrivacyError
 from facechain.gan.models.checkpoints import newest_state
 from facechain.gan.models.config import PrivacyUnit, TrainingConfig
-from facechain.gan.real_faces.datasets import HALF_RANGE, FaceSet
+from facechain.gan.models.networks import parameter_count
+from facechain.gan.real_faces.datasets import FaceSet
 from facechain.gan.training.distributed import ProcessGroup
-from facechain.gan.training.step import FLIPPED, Trainer, derive, shifted
+from facechain.gan.training.step import Draws, Trainer, derive
 
 from .accounting import (
     ACCOUNTANT,
@@ -49,7 +51,8 @@ from .accounting import (
 )
 from .adjust_config import check_recipe
 from .clipping import clipped_sum
-from .secret_noise import UNIT_BITS, Secret, SecretFolder, require_secret
+from .secret_draws import SecretDraws
+from .secret_noise import Secret, SecretFolder, normal_values, require_secret
 
 CHUNK: Final = 64
 """Number of images whose gradients are clipped at a time. This bounds the memory for the layers' inputs."""
@@ -183,79 +186,59 @@ class PrivateTrainer(Trainer):
             )
         super().run_step()
 
-    def _draws(self) -> Secret:
-        return require_secret(self._secret)
+    @cached_property
+    def _secret_draws(self) -> SecretDraws:
+        return SecretDraws(
+            require_secret(self._secret),
+            self.config,
+            self._records,
+            rate=self.mechanism.sample_rate,
+            weights=parameter_count(self.discriminator),
+            device=self.device.torch_device,
+        )
 
-    def _members(self) -> Indices:
-        """Return the indices of the privacy units (images or people) that this step samples."""
-        return self._draws().sample(self.step, records=len(self._records), rate=self.mechanism.sample_rate)
+    def _draw(self) -> Draws:
+        """Add the draws of the extra discriminator updates, which use only generated images."""
+        config, draws = self.config, super()._draw()
+        for number in range(config.privacy.fake_steps):
+            draw = torch.Generator().manual_seed(derive(config.seed, f"fake-{number}", self.step))
+            draws[f"latents-{number}"] = torch.randn(draws["latents"].shape, generator=draw)
+            draws[f"smoothing-{number}"] = torch.rand(config.batch, generator=draw)
+        self.device.synchronize()  # or the noise of many steps would wait in memory for a busy GPU
+        return draws
 
-    def _words(self, purpose: str) -> NDArray[np.uint64]:
-        """Return a secret random integer for each image or person in this step's batch.
-
-        The value that one of them gets does not depend on who else is in the batch, as the privacy guarantee
-        requires.
-        """
-        return self._draws().words(purpose, self.step, len(self._records))[self._members()]
-
-    def _uniform(self, purpose: str) -> Tensor:
-        """Return a secret uniform float64 in [0, 1) for each image or person that this step samples.
-
-        `purpose` names the random choice that the numbers are for, such as "flip".
-        """
-        return torch.from_numpy((self._words(purpose) >> np.uint64(64 - UNIT_BITS)) * 2.0**-UNIT_BITS)
-
-    def _real_batch(self, draw: torch.Generator) -> Tensor:
-        """Draw this step's batch of real images at random, using the run's secret key.
+    def _draw_real(self, draw: torch.Generator) -> Draws:
+        """Draw this step's real images, their augmentation and the noise from the run's secret key.
 
         Differential privacy requires that nobody knows which images were drawn. The public random generator
-        `draw` is left untouched, so that the latent vectors it gives later do not depend on the batch.
+        `draw` is left untouched, so that the latent vectors it gives later do not depend on the batch. The public
+        shifts of real images are replaced, because they depend on an image's position in the batch.
         """
-        members, which = self._members(), self._words("image")
-        chosen = [
-            self._records[m][int(w % len(self._records[m]))] for m, w in zip(members, which, strict=True)
-        ]
-        where = self.device.torch_device
-        numbers = torch.tensor(chosen, dtype=torch.int64, device=where)
-        batch = self._images[numbers].float().div_(HALF_RANGE).sub_(1.0)
-        if self.config.flip:
-            flips = (self._uniform("flip") < FLIPPED).to(where)
-            batch = torch.where(flips[:, None, None, None], batch.flip(3), batch)
-        return batch
+        return self._secret_draws.of_step(self.step)
 
-    def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:
-        """Augment real images by shifting each by a random offset that is derived from the secret key.
-
-        The public offsets `moves` are ignored, because they depend on an image's position in the batch.
-        """
-        reach = self.config.shift
-        own = torch.stack([self._uniform("shift-row"), self._uniform("shift-column")], dim=1)
-        return shifted(real, (own * (2 * reach + 1)).long(), reach=reach) if len(real) else real
-
-    def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
-        private = self._private_gradient(real)
+    def _update_discriminator(self, real: Tensor, fake: Tensor, draws: Draws) -> None:
+        private = self._private_gradient(real, draws)
         self._d_adam.zero_grad(set_to_none=True)
-        on_fake = self._fake_backward(fake, noise[1])
+        on_fake = self._fake_backward(fake, draws["smoothing"][1])
         for weight, gradient in zip(self.discriminator.parameters(), private, strict=True):
             fake_gradient = weight.grad
-            weight.grad = gradient if fake_gradient is None else gradient + fake_gradient
+            weight.grad = gradient if fake_gradient is None else fake_gradient.add_(gradient)
         self._d_adam.step()
         self._sums["d_fake"] += on_fake.mean()
-        self._fake_steps()
+        self._fake_steps(draws)
 
-    def _private_gradient(self, real: Tensor) -> list[Tensor]:
+    def _private_gradient(self, real: Tensor, draws: Draws) -> list[Tensor]:
         """Return the real images' gradient: clipped, summed, noised and divided by the expected batch size.
 
         A GPU must not round to TF32 here, or an image's share of the sum could exceed the clipping norm.
         """
         privacy = self.config.privacy
         weights = list(self.discriminator.parameters())
-        noise = self._draws().noise(self.step, sum(weight.numel() for weight in weights))
+        noise = normal_values(draws["noise_words"], sum(weight.numel() for weight in weights))
         noise *= privacy.noise_multiplier * privacy.clip
-        parts = torch.split(noise, [weight.numel() for weight in weights])
-        totals = [part.to(weight.device) for part, weight in zip(parts, weights, strict=True)]
+        totals = torch.split(noise, [weight.numel() for weight in weights])
         with full_precision(real.device):
-            for summed in self._clipped_sums(real):
+            for summed in self._clipped_sums(real, draws["real_labels"]):
                 for total, part in zip(totals, summed, strict=True):
                     total.add_(part.flatten())
         return [
@@ -263,19 +246,12 @@ class PrivateTrainer(Trainer):
             for total, weight in zip(totals, weights, strict=True)
         ]
 
-    def _clipped_sums(self, real: Tensor) -> Iterator[list[Tensor]]:
+    def _clipped_sums(self, real: Tensor, labels: Tensor) -> Iterator[list[Tensor]]:
         """Yield the sum of the clipped gradients for each chunk of `CHUNK` real images."""
-        low = self.config.loss.real_label_low
-        targets = (low + (1.0 - low) * self._uniform("label") if low < 1.0 else torch.ones(len(real))).to(
-            real
-        )
-        for images, target in zip(torch.split(real, CHUNK), torch.split(targets, CHUNK), strict=True):
-            if len(images):
-
-                def loss(scores: Tensor, target: Tensor = target) -> Tensor:
-                    return functional.binary_cross_entropy_with_logits(scores, target, reduction="sum")
-
-                yield clipped_sum(self.discriminator, images, loss, clip=self.config.privacy.clip)
+        for start in range(0, len(real), CHUNK):
+            chunk = slice(start, start + CHUNK)
+            loss = partial(functional.binary_cross_entropy_with_logits, target=labels[chunk], reduction="sum")
+            yield clipped_sum(self.discriminator, real[chunk], loss, clip=self.config.privacy.clip)
 
     def _fake_backward(self, fake: Tensor, smoothing: Tensor) -> Tensor:
         scores: Tensor = self.discriminator(fake)
@@ -283,17 +259,13 @@ class PrivateTrainer(Trainer):
         functional.binary_cross_entropy_with_logits(scores, targets).backward()  # type: ignore[no-untyped-call]
         return scores.detach()
 
-    def _fake_steps(self) -> None:
+    def _fake_steps(self, draws: Draws) -> None:
         """Run the extra discriminator updates that use only generated images."""
         for number in range(self.config.privacy.fake_steps):
-            seed = derive(self.config.seed, f"fake-{number}", self.step)
-            draw = torch.Generator().manual_seed(seed)
-            latents = torch.randn(self.config.batch, self.config.generator.latent_dimension, generator=draw)
-            smoothing = torch.rand(self.config.batch, generator=draw).to(self.device.torch_device)
             with torch.no_grad():
-                fake = self.generator(latents.to(self.device.torch_device))
+                fake = self.generator(draws[f"latents-{number}"])
             self._d_adam.zero_grad(set_to_none=True)
-            self._fake_backward(fake, smoothing)
+            self._fake_backward(fake, draws[f"smoothing-{number}"])
             self._d_adam.step()
 
     def take_mean_losses(self) -> dict[str, float]:

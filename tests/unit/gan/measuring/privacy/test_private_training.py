@@ -74,12 +74,17 @@ def clipped_by_hand(trainer: PrivateTrainer, images: torch.Tensor, clip: float) 
     return total
 
 
+def private_gradient(trainer, real):
+    draws = trainer._draw() | {"real_labels": torch.ones(len(real))}
+    return torch.cat([part.flatten() for part in trainer._private_gradient(real, draws)])
+
+
 def test_gradients_are_those_of_single_images_clipped_and_noised(make: Make) -> None:
     clip, noise = 0.05, 0.7
     trainer = make(private(clip=clip, noise_multiplier=noise))
-    real = trainer._real_batch(torch.Generator().manual_seed(1))
+    real = trainer._real_batch(trainer._draw())
     assert len(real) > 2
-    found = torch.cat([part.flatten() for part in trainer._private_gradient(real.clone())])
+    found = private_gradient(trainer, real.clone())
     expected = clipped_by_hand(trainer, real, clip) + SECRET.noise(0, len(found)) * noise * clip
     assert torch.allclose(found, (expected / TINY.batch).float(), atol=1e-7)
 
@@ -87,37 +92,36 @@ def test_gradients_are_those_of_single_images_clipped_and_noised(make: Make) -> 
 def test_each_step_has_its_own_sample_and_noise(make: Make) -> None:
     trainer = make(private(epsilon=50.0))
     for step in range(3):
-        found = torch.cat([part.flatten() for part in trainer._private_gradient(torch.empty(0, 3, 16, 16))])
+        found = private_gradient(trainer, torch.empty(0, 3, 16, 16))
         assert torch.allclose(found, (SECRET.noise(step, len(found)) / TINY.batch).float())
         members = SECRET.sample(step, records=len(FACES), rate=TINY.batch / len(FACES))
-        assert np.array_equal(trainer._members(), members)
+        assert np.array_equal(trainer._draw()["rows"], members)
         trainer.run_step()
 
 
 def test_gradients_are_the_same_in_pieces(make: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     trainer = make(private())
-    real = trainer._real_batch(torch.Generator())
-    whole = trainer._private_gradient(real.clone())
+    real = trainer._real_batch(trainer._draw())
+    whole = private_gradient(trainer, real)
     monkeypatch.setattr("facechain.gan.training.dp.step.CHUNK", 3)
-    for left, right in zip(whole, trainer._private_gradient(real.clone()), strict=True):
-        assert torch.allclose(left, right, atol=1e-6)
+    assert torch.allclose(whole, private_gradient(trainer, real), atol=1e-6)
 
 
 def test_a_step_without_records_is_noise_alone(make: Make) -> None:
     trainer = make(private())
-    found = torch.cat([part.flatten() for part in trainer._private_gradient(torch.empty(0, 3, 16, 16))])
+    found = private_gradient(trainer, torch.empty(0, 3, 16, 16))
     assert torch.allclose(found, (SECRET.noise(0, len(found)) / TINY.batch).float())
 
 
 def test_one_record_moves_the_gradient_by_no_more_than_the_clip(make: Make) -> None:
     clip = 0.01
     trainer = make(private(clip=clip))
-    real = trainer._real_batch(torch.Generator())
+    real = trainer._real_batch(trainer._draw())
     odd = torch.randn(64, 3, 16, 16, generator=torch.Generator().manual_seed(2)) * 50
     loudest = odd[trainer.discriminator(odd).argmin()]
     loud = torch.cat([real, loudest[None]])
-    without = torch.cat([part.flatten() for part in trainer._private_gradient(real.clone())])
-    with_it = torch.cat([part.flatten() for part in trainer._private_gradient(loud)])
+    without = private_gradient(trainer, real.clone())
+    with_it = private_gradient(trainer, loud)
     moved = float((with_it - without).norm()) * TINY.batch
     assert moved == pytest.approx(clip, rel=1e-3)
 
@@ -129,7 +133,7 @@ def test_real_images_reach_the_weights_through_the_private_gradient_alone(
     monkeypatch.setattr(blind, "_images", 255 - blind._images)
     for trainer in (seen, blind):
         fixed = [torch.full_like(weight, 0.01) for weight in trainer.discriminator.parameters()]
-        monkeypatch.setattr(trainer, "_private_gradient", lambda _, fixed=fixed: fixed)
+        monkeypatch.setattr(trainer, "_private_gradient", lambda *_, fixed=fixed: fixed)
         trainer.run_step()
     assert torch.equal(weights(seen), weights(blind))
     assert seen.take_mean_losses() == blind.take_mean_losses()
@@ -163,7 +167,7 @@ def test_people_are_records_and_one_of_their_images_is_in_a_step(make: Make) -> 
     trainer = make(private(PrivacyUnit.IDENTITY))
     assert trainer.mechanism.sample_rate == TINY.batch / 40
     chosen = len(SECRET.sample(0, records=40, rate=TINY.batch / 40))
-    assert len(trainer._real_batch(torch.Generator())) == chosen
+    assert len(trainer._real_batch(trainer._draw())) == chosen
     nameless = replace(FACES, identities=("", *FACES.identities[1:]))
     with pytest.raises(PrivacyError, match="missing for 1 of them"):
         records_of(nameless, PrivacyUnit.IDENTITY)

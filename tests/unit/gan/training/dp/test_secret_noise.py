@@ -1,11 +1,14 @@
 """The samples and the noise of private training are independent, secret, and the same after a restart."""
 
 import hashlib
+import hmac
 import stat
 
 import numpy as np
 import pytest
 import torch
+from cryptography.hazmat.primitives.ciphers import Cipher
+from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 from scipy import stats
 
 from facechain.gan.base.errors import PrivacyError
@@ -90,3 +93,10 @@ def test_the_end_of_a_run_deletes_the_key_and_keeps_the_salt(tmp_path):
     with pytest.raises(PrivacyError, match=r"noise\.key") as caught:
         require_secret(folder.read())
     assert caught.value.advice
+
+
+def test_a_long_stream_is_the_ciphers_own():
+    count = 300_001
+    key = hmac.digest(SECRET.key, b"facechain/private/noise/3", "sha256")
+    stream = Cipher(ChaCha20(key, bytes(16)), mode=None).encryptor().update(bytes(8 * count))
+    assert SECRET.words("noise", 3, count).tobytes() == stream
