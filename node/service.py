@@ -62,7 +62,7 @@ from facechain.node.peers.operator_commands import PeerAdmin
 from facechain.node.peers.unnamed_peers import check_peers_are_named
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.exposure import who_gets_files
-from facechain.node.settings.last_start import note_mirror
+from facechain.node.settings.last_start import note_bucket, note_mirror
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
 from facechain.node.store.errors import StoreError, StoreLost
@@ -197,6 +197,7 @@ class Node:
         self.hub.work.equivocations.notify = self.events.publish
         if self.miner is not None:
             self.hub.work.on_admitted = self.miner.on_statements
+        self.chain_writer.submitted.subscribe(self._on_submitted)
         if self.hub.images.upkeep is not None:
             self.hub.images.upkeep.may_lack_blocks = self._may_lack_blocks
             if self._catch_up.knows_its_past:
@@ -294,6 +295,8 @@ class Node:
             stack.push_async_callback(self.peering.save_last)
             local = self._local(self.config.listen.port)
             listener = await stack.enter_async_context(self.peering.listener(local))
+            # Before any file moves to the bucket. A node that forgot its bucket would call those files lost.
+            await asyncio.to_thread(note_bucket, self.config.layout, self.config.image_store)
             api = await stack.enter_async_context(self._api())
             listen = self._listening = Endpoint(host=self.config.listen.host, port=listener.port)
             addresses = ListenAddresses(peer=listen, api=Endpoint(host=self.config.api.host, port=api.port))
@@ -518,11 +521,13 @@ class Node:
         """
         self.chain_writer.check_works()
         answers = await self.chain_writer.submit(statements)
-        self.hub.announce_statements(item.statement for item in answers if item.queued and not item.known)
         await self.hub.work.equivocations.on_submitted(answers)
+        return answers
+
+    def _on_submitted(self, answers: Sequence[Submission]) -> None:
+        self.hub.announce_statements(item.statement for item in answers if item.queued and not item.known)
         if self.miner is not None and answers:
             self.miner.on_statements()
-        return answers
 
     async def mining_situation(self, producer: bytes) -> MiningSituation:
         """Return what the miner must know about the chain, such as its tip and whether the key ``producer`` may mine.

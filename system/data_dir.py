@@ -64,6 +64,11 @@ class DataDir:
         return self.root / "mirror.toml"
 
     @property
+    def bucket_file(self) -> Path:
+        """Names the S3 bucket that the node had at its last start. A node that never had one lacks it."""
+        return self.root / "bucket.toml"
+
+    @property
     def ports_file(self) -> Path:
         """The settings file with the ports that the node chose because its default ports were taken."""
         return self.root / "ports.toml"

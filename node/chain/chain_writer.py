@@ -107,6 +107,8 @@ class ChainWriter:
         """Notified after each change of the tip, once it is durable and the mempool is updated."""
         self.relayed: Listeners[[Sequence[Relayed]]] = Listeners("relaying statements")
         """The callbacks for peers' statements that had to wait for another statement and were now tried again."""
+        self.submitted: Listeners[[Sequence[Submission]]] = Listeners("announcing submitted statements")
+        """Notified once a client's statements are on disk, even if that client has disconnected meanwhile."""
         self.blocks_taken: Listeners[[]] = Listeners("handling new blocks")
         """The callbacks that are called after new blocks were processed, even if the chain's tip did not change."""
         self._works = asyncio.Event()
@@ -327,6 +329,7 @@ class ChainWriter:
             await self._update_mempool()
             answers = await self._run(lambda: self.mempool.submit(statements))
             self._count_votes(answer.statement for answer in answers if answer.queued)
+            self.submitted.notify(answers)
             await self._try_orphans(answer.statement for answer in answers if answer.queued)
         return answers
 

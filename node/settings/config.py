@@ -252,7 +252,7 @@ class NodeConfig:
         "",
         BUCKET,
         "where to store uploaded images, as s3://BUCKET/PREFIX; if this is empty, images are kept in the data "
-        "directory",
+        "directory; the node remembers its bucket until another value is set, or an empty one in config.toml",
     )
     references_mib: int = _setting(
         10_240,
@@ -463,9 +463,14 @@ def given_settings(
 
 
 def _with_remembered(values: dict[str, Any]) -> dict[str, Any]:
-    """Add the ports of the node's first start (see `free_ports`), and whether it was a mirror. `values` win."""
+    """Add the ports of the node's first start (see `free_ports`), and its last `mirror` and bucket. `values` win."""
     layout = DataDir(root=values.get("data_dir") or default_data_dir())
-    for path, names in ((layout.ports_file, ("listen", "api")), (layout.mirror_file, ("mirror",))):
+    remembered = {
+        layout.ports_file: ("listen", "api"),
+        layout.mirror_file: ("mirror",),
+        layout.bucket_file: ("image_store",),
+    }
+    for path, names in remembered.items():
         kept = _from_file(path, is_root_command=False) if os.access(path, os.R_OK) else {}
         values = {name: kept[name] for name in names if name in kept} | values
     return values

@@ -30,22 +30,39 @@ def note_start(
 
     Pass None during the first start, before any port is open.
     """
-    from facechain.system.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
-
     content = {"version": VERSION, "api": api} | ({"has_peers": True} if has_peers else {})
     content |= {"public_url": public_url} if public_url else {}
-    write_file(layout.last_start_file, f"{json.dumps(content)}\n".encode())
+    _write(layout.last_start_file, f"{json.dumps(content)}\n".encode())
 
 
 def note_mirror(layout: DataDir, *, is_mirror: bool) -> None:
     """Save whether the node has started as a mirror, which is the default of its next start."""
+    if is_mirror or layout.mirror_file.exists():
+        _write(layout.mirror_file, _setting_file("mirror", value=is_mirror))
+
+
+def note_bucket(layout: DataDir, url: str) -> None:
+    """Save the node's `image_store`, which is the default of its next start.
+
+    An unchanged value is not written again, so that a node with a full disk can still start.
+    """
+    path, content = layout.bucket_file, _setting_file("image_store", value=url)
+    saved = path.read_bytes() if path.exists() else _setting_file("image_store", value="")
+    if saved != content:
+        _write(path, content)
+
+
+def _setting_file(name: str, *, value: bool | str) -> bytes:
+    heading = (
+        "# Version 1. The node writes this when it starts. Options, variables and config.toml override it."
+    )
+    return f"{heading}\n{name} = {json.dumps(value)}\n".encode()
+
+
+def _write(path: Path, content: bytes) -> None:
     from facechain.system.files.atomic_write import write_file  # noqa: PLC0415 - most commands only read
 
-    if is_mirror or layout.mirror_file.exists():
-        heading = (
-            "# Version 1. The node writes this at each start. Options, variables and config.toml override it."
-        )
-        write_file(layout.mirror_file, f"{heading}\nmirror = {json.dumps(is_mirror)}\n".encode())
+    write_file(path, content)
 
 
 def had_peers(layout: DataDir) -> bool:

@@ -70,6 +70,7 @@ ITEMS: Final = (
     # Saved under another name, because a node started on the backup must not use it.
     BackupItem(name="config.toml", saved_as="saved-config.toml"),
     BackupItem(name="mirror.toml"),
+    BackupItem(name="bucket.toml"),
     BackupItem(name="api-token", is_private=True),
     BackupItem(name="admin-token", is_private=True),
     BackupItem(name="tokens", is_private=True),

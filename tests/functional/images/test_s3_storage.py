@@ -19,6 +19,7 @@ from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.doctor_checks import examine_uploads
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
+from facechain.node.settings.config import load_config
 from facechain.system.data_dir import DataDir
 from facechain.system.files.s3_folders import S3Client, location_of
 from support import buckets
@@ -201,6 +202,10 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
         assert (await client.submit([THREE.data], key=SUBMITTER)).objects == {"sent": 1}
     backup = await asyncio.to_thread(back_up, DataDir(root=tmp_path / "a"), tmp_path / "backup")
     assert backup.image_store == url
+    for folder in (tmp_path / "a", tmp_path / "backup"):
+        assert load_config(overrides={"data_dir": folder}).image_store == url, "the bucket is remembered"
+    (tmp_path / "a" / "config.toml").write_text('image_store = ""')
+    assert load_config(overrides={"data_dir": tmp_path / "a"}).image_store == ""
     assert not [name for name in backup.left_out if "sqlite" in name]
 
 
