@@ -122,13 +122,22 @@ class DurableMempool:
         """Add a client's statements. Those marked `queued` in the result are on disk.
 
         Results are in the order of `statements`. All rows are written in one transaction. If that fails, the
-        store's error is raised and nothing is acknowledged.
+        store's error is raised and the new statements leave the pool again. A client that found them there
+        would take them for saved, and would not send them again.
         """
-        with self.open_tip() as tip:
-            answers = self._admit_all(statements, tip)
-        # A later statement of the submission may have displaced an earlier one of another author.
-        answers = [self._still_held(answer) for answer in answers]
-        self._persist([answer.statement.leaf for answer in answers if answer.queued])
+        pool = self.pool
+        pool.arriving = frozenset(item.id for item in statements if pool.get_by_id(item.id) is None)
+        try:
+            with self.open_tip() as tip:
+                answers = self._admit_all(statements, tip)
+            # A later statement of the submission may have displaced an earlier one of another author.
+            answers = [self._still_held(answer) for answer in answers]
+            self._persist([answer.statement.leaf for answer in answers if answer.queued])
+        except Exception:
+            pool.take_back(pool.arriving)
+            raise
+        finally:
+            pool.arriving = frozenset()
         return tuple(answers)
 
     def keep(self, leaves: Iterable[bytes]) -> None:
@@ -164,8 +173,6 @@ class DurableMempool:
         # Statements that the old branch confirmed or rejected may be valid on the new one.
         buried = set(self._buried) if gone else set()
         waiting = self._read({*self._parked, *buried})
-        deep = len(gone) > KEEP_ROWS_BLOCKS
-        before = set(self.pool.leaves()) if deep else set()
         with self.open_tip() as tip:
             drops = self.pool.on_update(connected=connected, disconnected=gone, tip=tip, now=time.monotonic())
             back = [statement for statement in waiting if statement.leaf not in self.pool]
@@ -174,8 +181,9 @@ class DurableMempool:
         self._settle_rows((*drops, *tried), height, everything=bool(gone))
         returned = self._rows if gone else [statement.leaf for statement in back]
         self._persist([leaf for leaf in returned if leaf in self.pool])
-        if deep:
-            self._persist([leaf for leaf in self.pool.leaves() if leaf not in before])
+        if len(gone) > KEEP_ROWS_BLOCKS:
+            # Not only those that were added just now: this call may repeat one whose write failed.
+            self._persist([item.leaf for block in gone for item in block.body.statements])
         if gone:
             self._forget_left_tip()
         return drops + tuple(drop for drop in tried if drop.leaf not in buried)

@@ -70,6 +70,8 @@ class Mempool:
         self._entries: dict[bytes, PoolEntry] = {}
         self.checked: dict[bytes, CheckedStatement] = {}
         """Each statement in the mempool, decoded and validated, by its hash. Callers must not modify this."""
+        self.arriving: frozenset[bytes] = frozenset()
+        """The ids of a client's new statements that are not on disk yet. No receipt may be given for them."""
         self._by_id: dict[bytes, PoolEntry] = {}
         self._files = WaitingFiles()
         self._authors: dict[bytes, AuthorQueue] = {}
@@ -322,6 +324,15 @@ class Mempool:
         for statement in filter(None, map(self.get, leaves)):
             queue = self._authors[statement.author]
             queue.protected = max(queue.protected, statement.sequence + 1)
+
+    def take_back(self, statement_ids: Collection[bytes]) -> None:
+        """Remove the statements that were added last, because they could not be saved, and free their numbers."""
+        for author, queue in self._authors.items():
+            while queue.entries and queue.entries[-1].statement.id in statement_ids:
+                entry = queue.pop_last()
+                self._forget(entry)
+                self._offered[author] = entry.statement.sequence
+        self._forget_empty()
 
     def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
         """Put statements from disk, sorted by sequence number, back into the mempool. Return why any were rejected."""

@@ -4,8 +4,9 @@
 
 strace makes the n-th call of a kind on the store's files return EIO or ENOSPC. Afterwards: `verify` level 3
 finds no damage, nothing acknowledged is gone, and the process said that something failed (else the fault was
-silent). Started again without the fault, it ends with the state hash of a node that never had one. Then single
-bits of the file are flipped (see `bit_flips.py`). The last line of output is JSON.
+silent). Started again without the fault, it ends with the state hash of a node that never had one. Then the disk
+of a whole node is filled (`full_disk.py`), and single bits of the file are flipped (`bit_flips.py`).
+The last line of output is JSON.
 """
 
 import argparse
@@ -36,6 +37,7 @@ from fault.check_store import (
     commit,
     run_to_end,
 )
+from fault.full_disk import check_full_disks
 from fault.store_child import REFUSED
 
 CALLS: Final = (
@@ -219,6 +221,7 @@ def main() -> int:
         return 2
     started = time.monotonic()
     result = check_faults(options.seed, per_call=options.per_call)
+    full = check_full_disks(options.seed, options.per_call)
     flips = check_flips(options.seed, options.flips)
     for problem in (*result.score.problems, *flips.problems):
         tell(problem)
@@ -226,7 +229,8 @@ def main() -> int:
         "faults": result.faults,
         "corrupt": result.score.corrupt,
         "silent": result.silent,
-        "lost": result.score.lost,
+        "lost": result.score.lost + full.lost,
+        "full_disks": full.refused,
         "divergent": result.score.divergent,
         "told": result.told,
         "harmless": result.harmless,
@@ -240,7 +244,7 @@ def main() -> int:
         "commit": commit(),
     }
     sys.stdout.write(json.dumps(counted) + "\n")
-    return 0 if result.score.sound and not result.silent and not flips.served else 1
+    return 0 if result.score.sound and not (result.silent or full.lost or flips.served) else 1
 
 
 if __name__ == "__main__":

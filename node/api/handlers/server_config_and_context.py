@@ -240,6 +240,9 @@ class ApiContext:
         """Return what the mempool knows about a statement id. Call this on the event loop's thread."""
         pool = self.node.pool
         statement = pool.get_by_id(statement_id)
+        # The writer's thread may have taken the statement back since that look-up.
+        if statement_id in pool.arriving or pool.get_by_id(statement_id) is None:
+            statement = None
         return MempoolStatus(
             statement=statement,
             holders=0 if statement is None else self.node.holders(statement.leaf),
@@ -254,8 +257,8 @@ class ApiContext:
         The function `compute` builds it from a snapshot of the chain and the statement's status in the
         mempool. The mempool is read first, so that a statement which is mined in between is not missed.
 
-        If `compute` does not find the statement, it is called once more after any reorganisation has
-        finished.
+        If `compute` does not find the statement, it is called once more after any reorganisation or
+        submission has finished.
         """
         try:
             pooled = self.pooled(statement_id)

@@ -4,6 +4,7 @@ import pytest
 
 from fault.check_io import check_faults, check_flips, is_harmless
 from fault.check_store import check_kills
+from fault.full_disk import check_full_disks
 
 KILLS, STEPS, FLIPS = 6, 40, 25
 
@@ -13,6 +14,13 @@ def test_a_killed_process_leaves_a_sound_store() -> None:
     assert not score.problems
     assert score.sound
     assert score.kills == KILLS
+
+
+def test_a_node_with_a_full_disk_keeps_what_it_acknowledged() -> None:
+    result = check_full_disks(seed=7, count=1)
+    assert result.refused == 1
+    assert result.acknowledged > 0
+    assert result.lost == 0
 
 
 def test_a_flipped_bit_is_found_or_changes_nothing() -> None:

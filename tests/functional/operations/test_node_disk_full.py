@@ -5,7 +5,6 @@ import json
 import resource
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,7 @@ from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.keys.keystore import Keystore, read_key_file
 from support.chain import make_batch
 from support.deadline import wait_until
+from support.full_disk import file_size_limit
 from support.node_processes import NodeProcess, WarmNodeProcess
 from support.pictures import make_picture, picture_batch
 
@@ -62,17 +62,6 @@ class Client:
         return self.get("/v1/status")["store"]
 
 
-@contextmanager
-def file_size_limit(pid: int, size: int) -> Iterator[None]:
-    """Let no file of a process grow beyond a size, as on a full disk."""
-    _, hard = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-    resource.prlimit(pid, resource.RLIMIT_FSIZE, (size, hard))
-    try:
-        yield
-    finally:
-        resource.prlimit(pid, resource.RLIMIT_FSIZE, (hard, hard))
-
-
 def batches(network: NetworkRecord) -> Iterator[Statement]:
     """Sign one large batch after the other."""
     for number in range(100):
@@ -100,7 +89,7 @@ def test_a_full_disk_is_told_reads_go_on_and_work_is_taken_up_again(network: Net
         assert client.store() == {"state": "ok", "reason": None, "since_ms": None}
         assert client.ask("GET", "/healthz")[0] == 200
         taken: list[Statement] = []
-        with file_size_limit(node.pid, store_file.stat().st_size + 2**20):
+        with file_size_limit(store_file.stat().st_size + 2**20, node.pid):
 
             def refused() -> tuple[int, str, Any] | None:
                 statement = next(waiting)
@@ -136,7 +125,7 @@ def test_an_image_that_the_disk_has_no_room_for_is_507(network: NetworkRecord) -
     with WarmNodeProcess(network.root / "node-1", network.genesis_file, *MINE) as node:
         client = Client(node, network.wallet.api_token_file.read_text().strip())
         assert client.ask("POST", "/v1/statements", statement.encode())[0] == 202
-        with file_size_limit(node.pid, len(picture.data) - 1):
+        with file_size_limit(len(picture.data) - 1, node.pid):
             status, text, _ = client.ask("PUT", path, picture.data)
             assert (status, json.loads(text)["error"]["code"]) == (507, "object-folder")
         assert client.ask("PUT", path, picture.data)[0] == 201

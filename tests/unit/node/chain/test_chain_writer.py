@@ -341,7 +341,7 @@ async def test_a_store_error_is_reported_once_and_new_work_waits_for_its_end(
     chain_writer.store_error_changed.subscribe(lambda: told.append(works(chain_writer)))
     chain_writer.check_works()
     disk.full = True
-    for statement in notes(builder, 2):
+    for statement in notes(builder, 1) * 2:
         with pytest.raises(StoreFull):
             await chain_writer.submit([statement])
     assert chain_writer.store_error_since_ms == NOW_MS
@@ -383,3 +383,21 @@ async def test_the_probe_leaves_nothing(
     await chain_writer.retry()
     with chain_writer.chain.store.read() as reader:
         assert list(reader.scan(Table.META)) == before
+
+
+async def test_statement_that_could_not_be_written_leaves_the_mempool(
+    chain_writer: ChainWriter, disk: FaultyDisk, builder: ChainBuilder
+) -> None:
+    saved, *unsaved = notes(builder, 3)
+    await chain_writer.submit([saved])
+    disk.full = True
+    with pytest.raises(StoreFull):
+        await chain_writer.submit([saved, *unsaved])
+    pool = chain_writer.mempool.pool
+    assert list(pool) == [saved]
+    assert pool.offered_sequence(saved.author) == saved.sequence + 1
+    disk.full = False
+    await chain_writer.retry()
+    assert [(answer.queued, answer.known) for answer in await chain_writer.submit(unsaved)] == [
+        (True, False)
+    ] * 2

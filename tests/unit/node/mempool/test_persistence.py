@@ -111,7 +111,8 @@ def test_a_failed_commit_acknowledges_nothing(ledger: Ledger) -> None:
     durable = opened(ledger, MemoryStore.open(on_operation=fail), statements=1)
     with pytest.raises(OSError, match="disk full"):
         durable.submit([ledger.note(A, 0, size=99)])
-    assert relay(durable, ledger.note(B, 0)).evicted
+    assert list(durable.pool) == []
+    assert not relay(durable, ledger.note(B, 0)).evicted
 
 
 def test_a_relayed_statement_has_no_row_until_somebody_submits_it(ledger: Ledger) -> None:
