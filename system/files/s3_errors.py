@@ -27,6 +27,8 @@ class S3Trouble(Enum):
     """The server does not accept this request, for another reason that waiting does not change."""
     CHECKSUM = auto()
     """The provider does not accept the checksums that botocore sends with an upload."""
+    DAMAGED = auto()
+    """The object does not match the checksum that the server has stored for it."""
     CREDENTIALS = auto()
     """The credentials are missing, wrong or expired, so no request can succeed."""
     THROTTLED = auto()
@@ -97,6 +99,13 @@ _ERRORS: Final[dict[S3Trouble, tuple[type[S3Error], str]]] = {
         _FailureError,
         _REFUSED + f"if your provider does not support upload checksums, set {CHECKSUM_SETTING}",
     ),
+    S3Trouble.DAMAGED: (
+        _FailureError,
+        (
+            "The object is damaged ({}); upload it again, or if your provider sends wrong checksums, "
+            "set AWS_RESPONSE_CHECKSUM_VALIDATION=when_required"
+        ),
+    ),
     S3Trouble.CREDENTIALS: (_RefusalError, "S3 needs valid credentials ({}); check or renew the credentials"),
     S3Trouble.THROTTLED: (_FailureError, "S3 keeps asking for fewer requests ({}); try again later"),
     S3Trouble.FAULTY: (_FailureError, "S3 keeps failing for this object ({}); try again later"),
@@ -109,8 +118,10 @@ def trouble_of(error: BaseException) -> S3Trouble:
 
     One error cannot show whether the server works otherwise, so the result is never `FAULTY`.
     """
-    from botocore.exceptions import NoCredentialsError, PartialCredentialsError
+    from botocore.exceptions import FlexibleChecksumError, NoCredentialsError, PartialCredentialsError
 
+    if isinstance(error, FlexibleChecksumError):
+        return S3Trouble.DAMAGED
     if isinstance(error, NoCredentialsError | PartialCredentialsError):
         return S3Trouble.CREDENTIALS
     if (trouble := _BY_CODE.get(code_of(error))) is not None:
@@ -130,7 +141,7 @@ def trouble_of(error: BaseException) -> S3Trouble:
 def is_broken_answer(error: BaseException) -> bool:
     """Return whether an answer began to arrive, and then broke off or was garbled. botocore does not repeat these."""
     from aiobotocore.response import AioReadTimeoutError
-    from botocore.exceptions import IncompleteReadError, ResponseStreamingError
+    from botocore.exceptions import FlexibleChecksumError, IncompleteReadError, ResponseStreamingError
     from botocore.parsers import ResponseParserError
     from s3fs.core import ClientPayloadError
 
@@ -138,6 +149,7 @@ def is_broken_answer(error: BaseException) -> bool:
         error,
         AioReadTimeoutError
         | ClientPayloadError
+        | FlexibleChecksumError
         | IncompleteReadError
         | ResponseParserError
         | ResponseStreamingError,

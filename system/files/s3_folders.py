@@ -13,7 +13,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
@@ -58,7 +58,14 @@ FAULTY_FILES_MAX: Final = 3
 
 _MAY_BE_RENEWED: Final = frozenset({S3Trouble.CREDENTIALS, S3Trouble.FORBIDDEN})
 _ONE_FILE_ONLY: Final = frozenset(
-    {S3Trouble.MISSING, S3Trouble.ARCHIVED, S3Trouble.FORBIDDEN, S3Trouble.REJECTED, S3Trouble.FAULTY}
+    {
+        S3Trouble.MISSING,
+        S3Trouble.ARCHIVED,
+        S3Trouble.DAMAGED,
+        S3Trouble.FORBIDDEN,
+        S3Trouble.REJECTED,
+        S3Trouble.FAULTY,
+    }
 )
 
 
@@ -117,7 +124,7 @@ class S3Client:
         self._lock = threading.Lock()
         self._renewed_at = -math.inf
         self._adjusted: object = None
-        """The client of botocore whose timeouts have been adjusted."""
+        """The client of botocore whose timeouts and checks have been adjusted."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return partial(S3Client, waits_out_throttling=self._waits_out_throttling), (self._options,)
@@ -147,16 +154,24 @@ class S3Client:
         ]
         return files, answer["NextContinuationToken"] if answer.get("IsTruncated") else None
 
-    def read(self, file: S3Path, size_bytes: int | None) -> bytes:
-        """Return the first `size_bytes` of a file. Return all of it if it is shorter, or if `size_bytes` is None."""
+    def read(self, file: S3Path, size_bytes: int | None, *, max_bytes: float = math.inf) -> bytes:
+        """Return the first `size_bytes` of a file, or all of it if it is shorter.
+
+        If `size_bytes` is None, return the whole file, after botocore has compared it with its stored checksum.
+        Raise FileRejected if that file is larger than `max_bytes`.
+        """
         if size_bytes == 0:
             return b""
-        return self._request(file, partial(_download, file, size_bytes), is_object=True)
+        if size_bytes is not None:
+            return self._request(file, partial(_download_start, file, size_bytes), is_object=True)
+        if (data := self._request(file, partial(_download, file, max_bytes), is_object=True)) is None:
+            raise FileRejected(f"{file} is larger than the limit of {max_bytes:,} bytes")
+        return data
 
     def is_readable(self, file: S3Path) -> bool:
         """Return whether the server sends the first byte of a file within a few seconds."""
         try:
-            self._repeated(partial(_download, file, 1, timeout=QUESTION_SECONDS))
+            self._repeated(partial(_download_start, file, 1, timeout=QUESTION_SECONDS))
         except Exception:  # noqa: BLE001 - see `_request`
             return False
         return True
@@ -244,6 +259,9 @@ class S3Client:
                 client.meta.events.register("needs-retry.s3", _stop_after_second_timeout, unique_id=__name__)
                 lengthen = partial(_lengthen_timeout, client.meta.config.read_timeout)
                 client.meta.events.register("before-call.s3.PutObject", lengthen, unique_id=f"{__name__}.put")
+                client.meta.events.register(
+                    "before-call.s3.GetObject", _skip_checksum_of_range, unique_id=f"{__name__}.get"
+                )
                 self._adjusted = client
 
     def _renew(self, refused: object) -> bool:
@@ -291,8 +309,6 @@ def _new_file_system(options: Mapping[str, object]) -> Any:
             f"the package needed for S3 is not installed ({error})", advice=install_advice("s3")
         ) from error
     files = s3fs.S3FileSystem(use_listings_cache=False, skip_instance_cache=True)
-    # Every read asks for a range, and providers disagree about which checksum belongs to one.
-    options = {**options, "response_checksum_validation": "when_required"}
     files.config_kwargs = deepcopy({**options, **files.config_kwargs})  # the user's settings of fsspec win
     files.retries = 1
     files.close_session = partial(_close_session, s3fs.S3FileSystem.close_session)
@@ -322,10 +338,29 @@ def _lengthen_timeout(seconds: float | None, context: dict[str, Any], **_: objec
         context["read_timeout"] = UPLOAD_TIMEOUTS * seconds
 
 
-def _download(file: S3Path, size_bytes: int | None, files: Any, *, timeout: float | None = None) -> bytes:
+def _skip_checksum_of_range(params: dict[str, Any], context: dict[str, Any], **_: object) -> None:
+    """Neither ask for the checksum of a range nor compare it. Providers disagree about which one belongs to a range."""
+    if "Range" in params["headers"]:
+        params["headers"].pop("x-amz-checksum-mode", None)
+        context.pop("checksum", None)
+
+
+def _download(file: S3Path, max_bytes: float, files: Any) -> bytes | None:
+    """Return a whole file, or None if it is too large.
+
+    s3fs's `cat_file` has no limit, and fetches a large file in ranges, which come without the file's checksum.
+    """
+
+    async def download() -> bytes | None:
+        answer = await files._call_s3("get_object", Bucket=file.bucket, Key=file.key)  # noqa: SLF001
+        with closing(answer["Body"]) as body:
+            return None if answer.get("ContentLength", 0) > max_bytes else bytes(await body.read())
+
+    return asyncio.run_coroutine_threadsafe(download(), files.loop).result()
+
+
+def _download_start(file: S3Path, size_bytes: int, files: Any, *, timeout: float | None = None) -> bytes:
     try:
-        # Always request a range. Otherwise s3fs first asks for the size, and that error does not
-        # distinguish a missing key from a missing bucket.
         return bytes(files.cat_file(str(file), start=0, end=size_bytes, timeout=timeout))
     except OSError as error:
         if status_of(error) == HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE:  # the file has no first byte
@@ -380,18 +415,20 @@ class S3Source:
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         if self.sizes[name] > max_bytes:
             raise FileRejected(f"{self.describe(name)} is larger than the limit of {max_bytes:,} bytes")
-        return self._start_of(name, max_bytes)
+        return self._read(name, None, max_bytes)
 
     def head(self, name: str) -> bytes:
-        return self._start_of(name, HEAD_BYTES)
+        return self._read(name, HEAD_BYTES)
 
-    def _start_of(self, name: str, size_bytes: int) -> bytes:
-        """Read the first `size_bytes` of a file in S3. Raise FileRejected if the trouble is with this file only.
+    def _read(self, name: str, size_bytes: int | None, max_bytes: float = math.inf) -> bytes:
+        """Read a file as `S3Client.read` does. Raise FileRejected if the trouble is with this file only.
 
         Raise ConnectionError if no other file could be read either.
         """
         try:
-            data = self.client.read(self._root / name, size_bytes if self.sizes[name] else 0)
+            data = self.client.read(
+                self._root / name, size_bytes if self.sizes[name] else 0, max_bytes=max_bytes
+            )
         except S3Error as error:
             if error.trouble is S3Trouble.FAULTY:
                 self._faulty.add(name)

@@ -18,8 +18,17 @@ from typing import Final
 from facechain.system.files.s3_errors import CHECKSUM_SETTING, NoSuchKeyError, S3Error, S3Trouble, code_of
 from facechain.system.files.s3_folders import S3Client, S3Path
 
-CLIENT_OPTIONS: Final = {"connect_timeout": 3, "read_timeout": 10, "retries": {"total_max_attempts": 3}}
-"""Timeouts (in seconds) and retries for botocore, whose defaults take minutes to give up on a silent server."""
+CLIENT_OPTIONS: Final = {
+    "connect_timeout": 3,
+    "read_timeout": 10,
+    "retries": {"total_max_attempts": 3},
+    "response_checksum_validation": "when_required",
+}
+"""Timeouts (in seconds) and retries for botocore, whose defaults take minutes to give up on a silent server.
+
+The node compares each file with its SHA-256, and then asks its peers for a copy. It would never see the bytes of a
+damaged file if botocore rejected them first.
+"""
 THROTTLED_SECONDS_MAX: Final = 60.0
 """A bucket that has throttled every request for this long counts as unavailable."""
 SHORT_WAIT_SECONDS: Final = 2

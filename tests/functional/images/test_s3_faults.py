@@ -24,9 +24,10 @@ from facechain.node.image_store.storage.s3_bucket import ObjectUnreadable, Stora
 from facechain.node.maintenance.doctor_bucket_checks import examine_bucket
 from facechain.node.maintenance.doctor_findings import CheckSeverity
 from facechain.node.service import clock_ms
+from facechain.system.errors import FileRejected
 from facechain.system.files import s3_folders
 from facechain.system.files.s3_errors import CHECKSUM_SETTING, S3Error, S3Trouble
-from facechain.system.files.s3_folders import S3Client, location_of
+from facechain.system.files.s3_folders import S3Client, S3Source, location_of
 from support import buckets
 from support.buckets import ONE, THREE, TWO, fetch, key, settle, stored
 from support.chain import PRODUCER, SUBMITTER, make_genesis
@@ -308,7 +309,37 @@ def test_intact_object_is_read_whatever_checksum_comes_with_a_range(proxy, url):
     for checksum in (zlib.crc32(ONE.data), 0):  # that of the whole object, and one of its parts' checksums
         proxy.headers["x-amz-checksum-crc32"] = b64encode(checksum.to_bytes(4, "big")).decode()
         assert client.read(file, 16) == ONE.data[:16]
-        assert client.read(file, None) == ONE.data
+        assert client.read(file, len(ONE.data) + 1) == ONE.data
+
+
+def test_whole_object_is_compared_with_its_checksum_unless_the_user_turns_that_off(proxy, url, monkeypatch):
+    file = location_of(f"{url}/file")
+    S3Client().write(file, ONE.data)
+    right = b64encode(zlib.crc32(ONE.data).to_bytes(4, "big")).decode()
+    for checksum in (right, "AAAAAA==-2"):  # the second is that of an upload in two parts
+        proxy.headers["x-amz-checksum-crc32"] = checksum
+        assert S3Client().read(file, None) == ONE.data
+    proxy.headers["x-amz-checksum-crc32"] = "AAAAAA=="
+    with pytest.raises(S3Error, match="The object is damaged"):
+        S3Client().read(file, None)
+    monkeypatch.setenv("AWS_RESPONSE_CHECKSUM_VALIDATION", "when_required")
+    assert S3Client().read(file, None) == ONE.data
+
+
+def test_damaged_photograph_is_not_anonymised(proxy, s3, url, tmp_path):
+    s3.pipe_file(f"{url}/a.png", file_of(scene(64, 64)))
+    proxy.headers["x-amz-checksum-crc32"] = "AAAAAA=="
+    report = anonymize_files(url, tmp_path / "out", ALIGNED, workers=1)
+    assert report.files == ()
+    assert "The object is damaged" in str(report.failed[0].error)
+
+
+def test_object_that_has_grown_since_the_listing_is_refused(s3, url):
+    s3.pipe_file(f"{url}/a.png", b"small")
+    source = S3Source(location_of(url))
+    s3.pipe_file(f"{url}/a.png", bytes(100))
+    with pytest.raises(FileRejected, match="larger than the limit of 10 bytes"):
+        source.read("a.png", max_bytes=10)
 
 
 def test_a_silent_server_is_asked_only_twice(proxy, url):
