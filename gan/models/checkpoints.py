@@ -5,6 +5,7 @@ written under a temporary name and then renamed, so a killed run leaves no half-
 """
 
 import hashlib
+import io
 import json
 import shutil
 from collections.abc import Callable, Mapping, Sequence
@@ -200,7 +201,9 @@ def save_state(path: Path, state: Mapping[str, object]) -> None:
     """Write a training state (tensors and plain values), and close its folder to other users."""
     make_folders(path.parent)
     close_to_others(path.parent)
-    write_atomically(path, lambda temporary: torch.save(dict(state), temporary))
+    # If torch wrote the file itself, it would report a full disk as a RuntimeError that names no cause.
+    torch.save(dict(state), content := io.BytesIO())
+    write_atomically(path, lambda temporary: temporary.write_bytes(content.getvalue()))
 
 
 def load_state(path: Path) -> dict[str, object]:

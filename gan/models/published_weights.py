@@ -11,7 +11,7 @@ from torch import Tensor
 
 from facechain.consensus.base.steps import Step
 from facechain.gan.base.errors import CheckpointError, MissingPackageError
-from facechain.system.files.hub_download import download_once
+from facechain.system.files.hub_download import download_once, raise_if_disk_is_full
 from facechain.system.install_advice import install_advice
 
 FILE: Final = "model.safetensors"
@@ -64,6 +64,7 @@ class PublishedWeights:
         except (
             Exception
         ) as error:  # errors pass through from its HTTP library, which changes between releases
+            raise_if_disk_is_full(error)
             raise CheckpointError(
                 f"cannot download {self.network}: {error!s:.300}", advice=self.by_hand
             ) from error

@@ -6,6 +6,7 @@ that a killed process leaves behind.
 
 # ruff: noqa: PTH105, PTH120 - thousands of small images are written at once, and paths as objects would double the time
 
+import errno
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -113,7 +114,8 @@ def _errors_naming(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if is_temporary(str(error.filename)):
+        is_full_disk = error.filename is None and error.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
+        if is_full_disk or is_temporary(str(error.filename)):
             raise OSError(error.errno, error.strerror, str(path)) from error
         raise
 

@@ -1,10 +1,21 @@
 """Downloads a file from huggingface.co, and fails at once if there is no connection."""
 
+import errno
+import os
 from pathlib import Path
 from typing import Any, Final
 
 TIMEOUT_SECONDS_MAX: Final = 2_000_000
 """The hub's HTTP library passes its timeouts to `poll`, which overflows at 2**31 milliseconds."""
+
+
+def raise_if_disk_is_full(error: Exception) -> None:
+    """Raise OSError if a download failed for lack of space. The Hub's Rust client gives the reason only as text."""
+    for number in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+        if os.strerror(number) in str(error):
+            from huggingface_hub import constants
+
+            raise OSError(number, os.strerror(number), constants.HF_HUB_CACHE) from error
 
 
 def download_once(repository: str, file: str, *, revision: str | None = None, **options: Any) -> Path:

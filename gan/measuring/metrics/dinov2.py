@@ -16,7 +16,7 @@ from torch import Tensor
 from facechain.gan.base.device import CPU
 from facechain.gan.base.errors import CheckpointError, MissingPackageError
 from facechain.gan.models.efficientnet import normalized
-from facechain.system.files.hub_download import download_once
+from facechain.system.files.hub_download import download_once, raise_if_disk_is_full
 from facechain.system.install_advice import install_advice
 
 REPOSITORY: Final = "facebook/dinov2-small"
@@ -88,5 +88,6 @@ def _download() -> Path:
     except ImportError:
         raise
     except Exception as error:  # errors pass through from its HTTP library, which changes between releases
+        raise_if_disk_is_full(error)
         raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", advice=_BY_HAND) from error
     return paths[0].parent

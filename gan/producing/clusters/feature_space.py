@@ -57,10 +57,16 @@ def pixel_rows(images: Pixels) -> Floats:
 
 def allocate(shape: tuple[int, ...], dtype: DTypeLike) -> NDArray[Any]:
     """Return an uninitialised array, which is backed by a temporary file if it is large."""
-    if math.prod(shape) * np.dtype(dtype).itemsize <= POINTS_IN_MEMORY_BYTES:
+    if (size_bytes := math.prod(shape) * np.dtype(dtype).itemsize) <= POINTS_IN_MEMORY_BYTES:
         return np.empty(shape, dtype=dtype)
-    with tempfile.TemporaryFile() as file:  # the mapping keeps the nameless file alive
-        return np.memmap(file, dtype=dtype, mode="w+", shape=shape)
+    with tempfile.TemporaryFile(buffering=0) as file:  # the mapping keeps the nameless file alive
+        # Claim the space now. If the disk filled up under a sparse mapping, SIGBUS would end the process.
+        try:
+            while (left_bytes := size_bytes - file.tell()) > 0:
+                file.write(bytes(min(left_bytes, 2**20)))
+        except OSError as error:
+            raise OSError(error.errno, error.strerror, tempfile.gettempdir()) from error
+        return np.memmap(file, dtype=dtype, mode="r+", shape=shape)
 
 
 def principal_components(images: SlicedImages, components: int) -> tuple[Floats, Floats, float]:

@@ -16,7 +16,7 @@ from facechain.media.faces.alignment import Array
 from facechain.media.onnx_network import OnnxNetwork
 from facechain.system.errors import ConfigError, MissingPackageError
 from facechain.system.files.atomic_write import write_file
-from facechain.system.files.hub_download import download_once
+from facechain.system.files.hub_download import download_once, raise_if_disk_is_full
 from facechain.system.install_advice import install_advice
 
 from .centerface import CenterFace
@@ -166,5 +166,6 @@ def _cached_or_downloaded() -> Path:
     try:
         return download_once(REPOSITORY, FILE, force_download=bool(cached))
     except Exception as error:  # those of its HTTP library pass through, and that changes between releases
+        raise_if_disk_is_full(error)
         reason = str(error).strip().partition("\n")[0].removesuffix(": None.")
         raise ConfigError(f"cannot download the face detector: {reason}", advice=_BY_HAND) from error

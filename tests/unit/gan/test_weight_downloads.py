@@ -2,6 +2,7 @@
 
 import logging
 import socket
+from pathlib import Path
 
 import huggingface_hub.constants
 import pytest
@@ -10,6 +11,7 @@ from facechain.gan.base.errors import CheckpointError
 from facechain.gan.measuring.metrics import dinov2
 from facechain.gan.models import resnet_weights, vision_transformer
 from facechain.gan.models.published_weights import FILE
+from facechain.media.faces.detection import yunet
 
 
 @pytest.fixture(autouse=True)
@@ -59,3 +61,17 @@ def test_first_request_waits_as_long_as_the_user_has_set(monkeypatch):
     with pytest.raises(CheckpointError, match="refused"):
         resnet_weights.WEIGHTS.download()
     assert timeouts == [60]
+
+
+@pytest.mark.parametrize(
+    "download", [dinov2._download, resnet_weights.WEIGHTS.download, yunet._cached_or_downloaded]
+)
+def test_a_full_disk_is_not_blamed_on_the_download(download, monkeypatch, tmp_path):
+    def fill_the_disk(*_, **__):
+        Path("/dev/full").write_bytes(b"weights")
+
+    monkeypatch.setattr(huggingface_hub, "get_hf_file_metadata", lambda *_, **__: None)
+    monkeypatch.setattr(huggingface_hub, "hf_hub_download", fill_the_disk)
+    with pytest.raises(OSError, match="No space left") as raised:
+        download()
+    assert raised.value.filename == str(tmp_path)

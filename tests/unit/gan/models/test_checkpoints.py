@@ -17,6 +17,7 @@ from facechain.gan.models.checkpoints import (
     write_atomically,
 )
 from facechain.gan.models.generators.load_generator import find_generator
+from support.full_disk import file_size_limit
 
 
 def test_generator_comes_back_with_its_configuration(loaded: LoadedGenerator, tmp_path: Path) -> None:
@@ -109,3 +110,11 @@ def test_other_tensors_are_still_drawn():
     with UnsetWeights():
         assert torch.zeros(64).normal_().any()
         assert torch.nn.init.uniform_(torch.zeros(64)).any()
+
+
+def test_state_that_does_not_fit_on_the_disk_is_an_os_error_that_names_it(tmp_path: Path) -> None:
+    path = tmp_path / "state.pt"
+    with pytest.raises(OSError, match="File too large") as raised, file_size_limit(2**20):
+        save_state(path, {"weights": torch.zeros(2**20)})
+    assert raised.value.filename == str(path)
+    assert not path.exists()

@@ -1,5 +1,8 @@
 """The projection equals that of a singular value decomposition, however the images are sampled and chunked."""
 
+import tempfile
+from contextlib import nullcontext
+
 import numpy as np
 import pytest
 
@@ -10,6 +13,7 @@ from facechain.gan.producing.clusters.feature_space import (
     principal_components,
     project,
 )
+from support.full_disk import file_size_limit
 
 IMAGES = np.random.default_rng(0).integers(0, 256, (50, 2, 3, 3), dtype=np.uint8)
 
@@ -46,3 +50,18 @@ def test_only_an_array_above_the_limit_goes_to_a_file(monkeypatch, rows, kind):
     monkeypatch.setattr(feature_space, "POINTS_IN_MEMORY_BYTES", 40)
     array = allocate((rows, 2), np.float32)
     assert (type(array), array.shape, array.dtype) == (kind, (rows, 2), np.float32)
+
+
+def test_array_in_a_file_claims_its_space_at_once(monkeypatch, tmp_path):
+    monkeypatch.setattr(feature_space, "POINTS_IN_MEMORY_BYTES", 40)
+    with (tmp_path / "points").open("w+b") as file:
+        monkeypatch.setattr(tempfile, "TemporaryFile", lambda **_: nullcontext(file))
+        allocate((2**20,), np.float32)
+    assert (tmp_path / "points").stat().st_blocks * 512 >= 2**22
+
+
+def test_array_that_does_not_fit_on_the_disk_names_the_temporary_folder(monkeypatch):
+    monkeypatch.setattr(feature_space, "POINTS_IN_MEMORY_BYTES", 40)
+    with pytest.raises(OSError, match="File too large") as raised, file_size_limit(2**20):
+        allocate((2**20,), np.float32)
+    assert raised.value.filename == tempfile.gettempdir()
