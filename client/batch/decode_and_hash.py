@@ -140,12 +140,16 @@ def _facts(file: _File, pixels: Pixels, phash: bytes) -> ImageFacts:
 def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts:
     """Add what the file's metadata says, and the watermark that it declares."""
     from facechain.media.marks.facts.fact_types import Origin
+    from facechain.media.marks.facts.generator_labels import read_labels
     from facechain.media.marks.origin_label import OriginLabel, read_origin_label
     from facechain.media.marks.source_type_writer import stated_origins
+    from facechain.media.metadata.exif import states_camera
 
     label, origins = read_origin_label(data), stated_origins(data)
     found = facts.disclosures or private_in(facts.name, data)
     is_photograph = Origin.CAMERA in origins and Origin.COMPOSITE not in origins
+    if states_camera(data) and origins.isdisjoint({Origin.GENERATED, Origin.COMPOSITE}):
+        is_photograph = is_photograph or not read_labels(data)  # generators copy the EXIF of their input
     return replace(
         facts,
         watermark=examine_watermark(data, pixels, facts.pixel_hash),

@@ -17,6 +17,10 @@ EXIF_DIRECTORY: Final = 0x8769
 GPS_DIRECTORY: Final = 0x8825
 GPS_LATITUDES: Final = frozenset({2, 20})
 """The tags GPSLatitude and GPSDestLatitude."""
+EXPOSURE_TAGS: Final = frozenset({0x829A, 0x829D, 0x8827, 0x9201, 0x9202, 0x920A})
+"""The tags ExposureTime, FNumber, PhotographicSensitivity, ShutterSpeedValue, ApertureValue and FocalLength."""
+CAMERA_CODES: Final[Mapping[int, bytes]] = MappingProxyType({0xA300: b"\x03", 0xA301: b"\x01"})
+"""The FileSource "digital still camera" and the SceneType "directly photographed"."""
 USER_COMMENT: Final = 0x9286
 MAKER_NOTE: Final = 0x927C
 WINDOWS_TAGS: Final = range(0x9C9B, 0x9CA0)
@@ -62,6 +66,26 @@ def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
         tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
         if tiff is not None:
             yield from ((_name(field), text) for _, field, text in _texts(tiff))
+
+
+def states_camera(data: bytes) -> bool:
+    """Return whether an image file's EXIF says that a camera took it.
+
+    A make or a model is not enough, because generators and editors put their own texts there.
+    """
+    for block in find_blocks(data):
+        tiff = Tiff.of(block.content) if block.kind is MetadataKind.EXIF else None
+        if tiff is not None and any(_is_from_camera(tiff, page) for page in tiff.pages()):
+            return True
+    return False
+
+
+def _is_from_camera(tiff: Tiff, page: Directory) -> bool:
+    pointer = page.fields.get(EXIF_DIRECTORY)
+    fields = {**page.fields, **(tiff.directory(tiff.first_number(pointer)).fields if pointer else {})}
+    if not EXPOSURE_TAGS.isdisjoint(fields):
+        return True
+    return any(tag in fields and tiff.value(fields[tag])[:1] == code for tag, code in CAMERA_CODES.items())
 
 
 def has_position(data: bytes) -> bool:
