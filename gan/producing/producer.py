@@ -23,7 +23,7 @@ from facechain.gan.models.generators.lineage import is_weak_for_people, remember
 from facechain.gan.models.recognition.real_people import Progress
 from facechain.gan.real_faces.aligned_crops import are_crops
 from facechain.gan.real_faces.data_record import TrainedSet
-from facechain.gan.real_faces.training_files import has_training_image
+from facechain.gan.real_faces.training_files import has_training_images
 from facechain.media.built_in_generators import built_in_generator, is_provable
 from facechain.media.dataset.folder_damage import is_damaged
 from facechain.media.dataset.layout import BATCH_FILE
@@ -337,4 +337,4 @@ def check_default_data(options: BatchOptions, source: BatchSource) -> None:
 def _renamed(gone: TrainedSet) -> Path | None:
     folder = Path(str(gone.path)).parent
     neighbours = islice(sorted(folder.iterdir()), NEIGHBOURS_MAX) if os.access(folder, os.R_OK) else ()
-    return next((path for path in neighbours if gone.run and has_training_image(path, Path(gone.run))), None)
+    return next((path for path in neighbours if gone.run and has_training_images(path, Path(gone.run))), None)

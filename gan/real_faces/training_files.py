@@ -12,7 +12,6 @@ Source: ``docs/formats.md``, section "Training images".
 import os
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -182,14 +181,16 @@ def count_trained_on(faces: FaceSet, run: Path) -> int | None:
     return _count_present(rows, faces) if rows else None
 
 
-def has_training_image(path: Path, run: Path) -> bool:
-    """Return whether one of the first files in a folder or archive is among a run's training images."""
-    listed = _checked(run / LIST_FILE, _FORMAT) or b""
+def has_training_images(path: Path, run: Path) -> bool:
+    """Return whether a folder or archive has all of a run's training images. Give up if its first files are others."""
+    listed, found = {row[:_HASH_BYTES] for row in _read_list(run)}, set[bytes]()
     with suppress(OSError, ExplainedError):
-        files = islice(list_files(path, IngestStatistics(), LATEST_RULES), _FILES_TRIED)
-        images = (file for file in files if Path(file.path).suffix.lower() in IMAGE_SUFFIXES)
-        return any(sha256(file.read())[:_HASH_BYTES] in listed for file in images)
-    return False
+        for number, file in enumerate(list_files(path, IngestStatistics(), LATEST_RULES)):
+            if number >= _FILES_TRIED and not found:
+                break
+            if Path(file.path).suffix.lower() in IMAGE_SUFFIXES:
+                found |= listed & {sha256(file.read())[:_HASH_BYTES]}
+    return bool(found) and found == listed
 
 
 def _count_present(rows: list[bytes], faces: FaceSet) -> int:

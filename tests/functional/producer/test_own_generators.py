@@ -79,11 +79,15 @@ def test_only_filtered_faces_are_published(said):
     said("mark usual/images --out marked")
 
     Path("faces").rename("moved")
+    shutil.copytree(min(Path("moved").iterdir()), "a-few")
+    for file in sorted(Path("moved").rglob("*.png"))[1:8]:
+        shutil.copy(file, Path("a-few", f"{file.parent.name}-{file.name}"))
     for options in ("--yes", "--disclose unfiltered", "--private", "--no-submit"):
         text = said(f"{PRODUCE} --out lost {options}", 5)
         assert "faces, which are no longer there" in text
     assert not Path("lost").exists()
     assert "--filter none" in said(f"{PRODUCE} --out rounds --batches 1", 3)
+    assert "/moved" in first_command(text)
     said(first_command(text))
     assert "filter" in labels_of("lost")
     assert "--private" in first_command(said(f"{PRODUCE} --out bare --filter none", 5))
