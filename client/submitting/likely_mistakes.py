@@ -27,6 +27,7 @@ from facechain.client.submitting.checks.withdrawn_models import earlier_stages, 
 from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
 from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
+from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -99,6 +100,8 @@ async def likely_mistakes(
     erased: list[str] = []
     with suppress(ClientError):
         erased = erased_warnings(await judged.erasures(), is_key_known=bool(draft.author))
+        if draft.replaces and not erased:
+            erased = await _all_withdrawn(client, judged)
     of_stages = [
         *await in_thread(_declared_photographs, folder),
         *few_faces_mistakes(await in_thread(lambda: judged.verdict)),
@@ -137,6 +140,19 @@ async def likely_mistakes(
     if request.attach and not await in_thread(_has_new_group, folder, request.earlier):
         return found
     return [await in_thread(_unlike_groups, folder), *found]
+
+
+async def _all_withdrawn(client: NodeApi, candidate: Candidate) -> list[str]:
+    """Return a warning if every image is withdrawn. Its oldest registration decides, so a new one changes nothing."""
+    statuses = (await candidate.statuses(client))[: len(candidate.images)]
+    if any(status.result != Result.WITHDRAWN for status in statuses):
+        return []
+    return [
+        (
+            "every image of this version is withdrawn, and registering it again does not make it valid. "
+            "Ask the administrators to reinstate the images first"
+        )
+    ]
 
 
 def refuse_unconfirmed(mistakes: Sequence[LikelyMistake]) -> None:

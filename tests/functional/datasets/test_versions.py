@@ -433,3 +433,11 @@ def test_erasure_needs_a_yes_while_the_node_cannot_name_other_batches(publish, c
     assert run(command) == 5
     assert "--yes" in capsys.readouterr().err
     assert "cannot tell whether" in output(capsys, *command, consent)["warnings"][0]
+
+
+def test_version_whose_images_are_all_withdrawn_needs_a_yes(publish, capsys):
+    first = publish(faces(1, 2), "One")
+    output(capsys, *RETRACT, first["link"], *AS_AUTHOR)
+    assert run([*submit(faces(1, 2), "--title", "Two", "--replaces", first["link"])]) == 5
+    assert "every image of this version is withdrawn" in capsys.readouterr().err
+    assert publish(faces(1, 3), "Two", first)["withdrawn"] == 1
