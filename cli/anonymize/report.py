@@ -30,6 +30,7 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
         "images": [_file_json(file) for file in report.files],
         "without_face": [str(file.result) for file in report.without_face],
         "failed": [{"image": item.source, "error": item.error.diagnostics()} for item in report.failed],
+        "without_photograph": report.without_photograph,
         "contact_sheet": report.contact_sheet and str(report.contact_sheet),
         "folder": asdict(report.folder),
         "warnings": report.warnings,
@@ -72,6 +73,11 @@ def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
     for item in folder.visible:
         if out / item.name not in printed:
             say_note(f"{out / item.name}: {', '.join(_visible(item.kept, item.dropped, item.undecided))}")
+    if left := report.without_photograph:
+        say_note(
+            f"the photographs of {counted(len(left), 'earlier result')}, such as {out / left[0]}, were not "
+            "given this time. If you deleted a photograph because it must not be published, delete its result too."
+        )
     for warning in report.warnings:
         say_warning(warning)
     for name, problem in folder.problems():

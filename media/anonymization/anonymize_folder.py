@@ -25,7 +25,7 @@ from facechain.media.anonymization.review.apply_decisions import recorded_faces
 from facechain.media.anonymization.review.decisions import PhotographDecisions
 from facechain.media.anonymization.review.folder_check import FolderCheck, RealFacesError
 from facechain.media.anonymization.review.review_folder import ReviewFolder
-from facechain.media.errors import OutOfMemoryError
+from facechain.media.errors import OutOfMemoryError, TargetExistsError
 from facechain.media.faces.alignment import Box
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.pixels.limits import ImageRejected
@@ -117,6 +117,8 @@ class AnonymizationReport:
     """How the whole output folder compares with its record, at the end of the run."""
     warnings: tuple[str, ...] = ()
     """Warnings about the output folder as a whole, such as old versions in S3."""
+    without_photograph: tuple[str, ...] = ()
+    """The names of the earlier results whose photographs were not among this run's, perhaps because they were deleted."""
 
     @property
     def without_face(self) -> tuple[AnonymizedFile, ...]:
@@ -311,6 +313,7 @@ class FolderRun:
             contact_sheet=location / SHEET_FILE if self.folder.has_listings() else None,
             folder=check,
             warnings=tuple(warnings),
+            without_photograph=tuple(sorted(self.folder.entries.keys() - written)),
         )
 
     def _finish(self, image: FoundImage, outcome: Callable[[], Drawn]) -> AnonymizedFile | RefusedFile:
@@ -319,12 +322,21 @@ class FolderRun:
             job, done = outcome()
             if done and done.is_changed:  # signing it may fail
                 self.real_faces.learn(image, job, done)
+            if done and not self.anonymizer.replace and "replace" in done.other_options:
+                self.real_faces.learn(image, job, done)
+                return RefusedFile(source=image.name, error=self._has_replaced_faces(image))
             return self.store(image, job, mark_photograph(job, done, self.anonymizer.marker))
         except (ExplainedError, ImageRejected) as error:
             error.__cause__ = error.__context__ = None  # their tracebacks would keep the photograph in memory
             return RefusedFile(source=image.name, error=error.with_traceback(None))
         except (MemoryError, WorkerDiedError) as error:
             return RefusedFile(source=image.name, error=_explained(error))
+
+    def _has_replaced_faces(self, image: FoundImage) -> TargetExistsError:
+        return TargetExistsError(
+            f"its earlier result {self.folder.location / image.output_name} has replaced faces, not covered ones",
+            advice="delete that result and run the command again, or choose another output folder",
+        )
 
     def job(self, image: FoundImage) -> PhotographJob:
         """Gather the inputs for anonymising one photograph: its bytes, any earlier output, and any manual corrections.

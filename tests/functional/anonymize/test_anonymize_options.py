@@ -43,7 +43,6 @@ def test_the_options_reach_the_result(command, capsys, tmp_path):
 @pytest.mark.parametrize(
     "first, second, named",
     [
-        ((), ("--no-replace",), "--no-replace"),
         (("--no-replace", "--cover", "blur"), ("--no-replace",), "--cover"),
         (("--keep-credit",), (), "--keep-credit"),
     ],
@@ -60,6 +59,23 @@ def test_a_second_run_says_that_finished_results_do_not_follow_its_options(
         )
     (tmp_path / "out" / "party.png").unlink()
     assert output(capsys, *command, *second)["images"][0]["other_options"] == []
+
+
+def test_no_replace_fails_for_a_finished_result_with_replaced_faces(command, capsys, tmp_path):
+    assert run(command) == 0
+    assert run([*command, "--no-replace"]) == ExitCode.REFUSED
+    assert "has replaced faces, not covered ones" in " ".join(capsys.readouterr().err.split())
+    (tmp_path / "out" / "party.png").unlink()
+    for _ in ("first run", "second run"):
+        assert run([*command, "--no-replace"]) == 0
+
+
+def test_result_whose_photograph_is_gone_is_named(command, capsys, tmp_path):
+    assert output(capsys, *command)["without_photograph"] == []
+    command[1] = str((tmp_path / "party.png").rename(tmp_path / "other.png"))
+    assert output(capsys, *command)["without_photograph"] == ["party.png"]
+    assert run(command) == 0
+    assert "delete its result too" in " ".join(capsys.readouterr().err.split())
 
 
 def test_a_crop_that_does_not_fit_is_named_in_the_output_and_on_the_sheet(command, capsys, tmp_path):
