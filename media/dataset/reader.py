@@ -137,6 +137,11 @@ class Contents:
         self.is_listed = location is not None and location.is_listed
         """Whether a file list already classifies each file. If so, `scan` does nothing."""
         self._listed = tuple(batch.prefix for batch in data_set.batches if batch.is_listed)
+        produced = (batch for batch in ([location] if location else data_set.batches) if batch.is_produced)
+        self._chart_names = {
+            batch.prefix.removeprefix(self._prefix) + name for batch in produced for name in layout.CHARTS
+        }
+        """Also those of the folders from `produce` whose images are audited one by one, for want of their batch."""
         self.is_whole_folder = not self._prefix and data_set.path.is_dir()
         """Whether these contents are at the top of a folder that the user named."""
         self._sidecars: set[str] = set()
@@ -274,10 +279,8 @@ class Contents:
         for name in self.names:
             kind = self._kind(name)
             if kind is FileKind.IMAGE:
-                is_chart = name in layout.CHARTS and self.location is not None and self.location.is_produced
-                (
-                    self.charts if is_chart else self.hidden_images if is_system_file(name) else self.images
-                ).append(name)
+                images = self.hidden_images if is_system_file(name) else self.images
+                (self.charts if name in self._chart_names else images).append(name)
             elif kind in {FileKind.TEXT, FileKind.UNKNOWN} and (cause := why_unreadable(self._head(name))):
                 self._add_unreadable(name, cause)
             elif (

@@ -1,6 +1,6 @@
 """Measure how well clusters are separated: silhouette score, Davies-Bouldin index and inertia."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -55,6 +55,14 @@ def measure_quality(clustering: Clustering, *, seed: bytes) -> ClusterQuality:
         inertia=float(distances.mean()),
         variance_explained=1 - float(distances.mean()) / total if total > 0 else 1.0,
     )
+
+
+def with_own_centroids(clustering: Clustering) -> Clustering:
+    """Move each centroid to the mean of its members. A selection's scores would otherwise depend on dropped images."""
+    centroids = clustering.centroids.copy()
+    for label in np.unique(clustering.labels[clustering.labels != WITHHELD]):
+        centroids[label] = clustering.points[clustering.labels == label].mean(axis=0)
+    return replace(clustering, centroids=centroids)
 
 
 def rounded_score(value: float | None) -> float | None:

@@ -23,7 +23,7 @@ from facechain.gan.producing.clusters.image_features import (
     PixelFeatures,
     Rows,
 )
-from facechain.gan.producing.clusters.quality import measure_quality
+from facechain.gan.producing.clusters.quality import measure_quality, with_own_centroids
 from facechain.gan.producing.remembering import rows_of_charts
 from facechain.gan.producing.workers import chunk_images
 from facechain.gan.real_faces.decode_image import decode_image
@@ -84,7 +84,7 @@ def write_charts(
             feature_space=earlier.feature_space,
             attributes=rows if is_by_face else None,
         )
-        quality = measure_quality(clustering, seed=earlier.digest)
+        quality = measure_quality(with_own_centroids(clustering), seed=earlier.digest)
     write_clustering(clustering, files.names, files, charts)
     if original.facts.has_real_faces:
         label_sheets(charts)

@@ -130,6 +130,9 @@ def test_counts_and_charts_describe_the_selection_and_clusters_keep_their_number
     output(capsys, "cluster", "--images", "batch", "--from", "chosen", "--out", "compared")
     select("chosen", "one", keep=kept[0].generator_index)
     assert details("one")["selected_from"] == "8"
+    same_cluster = [record.generator_index for record in kept if record.cluster == kept[0].cluster]
+    select("chosen", "two", keep=same_cluster[:2])
+    assert float(details("two")["variance_explained"]) == pytest.approx(0)
 
 
 @pytest.mark.parametrize(
@@ -335,3 +338,9 @@ def test_fetched_batch_of_several_parts_becomes_one_selection(capsys, monkeypatc
     publish(capsys, "own")
     assert len(json.loads(Path("got/registration.json").read_text())["parts"]) > 1
     assert list(read_records(select("got", "chosen", drop=0).path)) == list(read_records(Path("own")))[1:]
+
+
+def test_audit_leaves_out_the_charts_of_a_batch_that_the_node_cannot_show():
+    assert run(["audit", "batch", "--out", "answers.csv"]) == 1
+    subjects = [line.partition(",")[0] for line in Path("answers.csv").read_text().splitlines()[1:]]
+    assert subjects == [f"batch/images/{index:08}.png" for index in range(8)]
