@@ -562,6 +562,7 @@ def _response_error(request: str, status: int, headers: Mapping[str, str], conte
 
 def _node_error(status: int, code: str, message: str, seconds: float | None) -> ClientError:
     """Return the error for a node's refusal. `seconds` is its `Retry-After`."""
+    message = message.removeprefix(f"{code}: ")  # some messages begin with their code
     if status == _UNAUTHORIZED:
         what = (
             f"admin token in {ADMIN_TOKEN_VARIABLE}" if code == ADMIN_CODE else f"token in {TOKEN_VARIABLE}"

@@ -55,9 +55,10 @@ def _class(kind: type) -> Iterator[str]:
     exported = {name for package in PACKAGES for name in import_module(package).__all__}
     bases = [base.__name__ for base in kind.__bases__ if base.__name__ in exported]
     members = {}
+    listed = {ancestor for base in kind.__bases__ if base.__name__ in bases for ancestor in base.__mro__}
     for base in kind.__mro__:
-        if base.__name__ in bases or not base.__module__.startswith("facechain."):
-            break
+        if base in listed or not base.__module__.startswith("facechain."):
+            continue
         members = _members(_members(_parsed(base.__module__))[base.__name__][0]) | members
     members |= {name: _blocking(kind, name) for name, (node, _) in members.items() if _is_blocking(node)}
     title = f"class {kind.__name__}"

@@ -15,6 +15,7 @@ from facechain.consensus.base.kv import MissingNode
 from facechain.consensus.base.steps import Step
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.params import Genesis
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.chain.active_chain import ActiveChain
 from facechain.node.chain.final_block import FinalBlockRecord
 from facechain.node.index.chain_index import TIP_KEY, ChainReader
@@ -89,13 +90,15 @@ class DroppedBlocks:
     final: int
     sets: int
     withdrawals: int
+    erasures: int
     unreadable: int
 
     def __str__(self) -> str:
         unknown = f"; unreadable blocks, whose contents are not counted: {self.unreadable:,}"
         return (
             f"the chain from height {self.heights[0]} on (blocks: {len(self.heights):,}, final blocks: {self.final:,}, "
-            f"data sets: {self.sets:,}, withdrawals: {self.withdrawals:,}{unknown if self.unreadable else ''})"
+            f"data sets: {self.sets:,}, withdrawals: {self.withdrawals:,}, erasures: {self.erasures:,}"
+            f"{unknown if self.unreadable else ''})"
         )
 
 
@@ -129,9 +132,9 @@ def count_dropped(folder: Path, old: Reader, new: Reader) -> DroppedBlocks | Non
     for height in heights:
         try:
             found["sets"] += sum(not batch.part_index for _, batch, _ in chain.batches_at(height))
-            found["withdrawals"] += sum(
-                item.kind is Kind.RETRACT for item in chain.statements_at(height) if item
-            )
+            for item in filter(None, chain.statements_at(height)):
+                found["withdrawals"] += item.kind is Kind.RETRACT
+                found["erasures"] += item.kind is Kind.CANCEL and bool(Erasure.read(item.decode_payload()))
         except UNREADABLE:
             found["unreadable"] += 1
     final = min(final_height(folder, old), heights[-1])
@@ -140,6 +143,7 @@ def count_dropped(folder: Path, old: Reader, new: Reader) -> DroppedBlocks | Non
         final=len(range(heights[0], final + 1)),
         sets=found["sets"],
         withdrawals=found["withdrawals"],
+        erasures=found["erasures"],
         unreadable=found["unreadable"],
     )
 

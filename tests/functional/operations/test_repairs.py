@@ -43,7 +43,7 @@ from support.submitting import PAST_MS
 
 TIP, FINAL = 7, 6
 NOBODY = 65534
-COUNTED = "blocks: 5, final blocks: 4, data sets: 2, withdrawals: 1"
+COUNTED = "blocks: 5, final blocks: 4, data sets: 2, withdrawals: 1, erasures: 0"
 SETTINGS = 'listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\nmine = true\nmining_key = "publisher"\nwitness_key = "admin"\n'
 
 

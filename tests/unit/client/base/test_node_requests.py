@@ -132,6 +132,14 @@ async def test_other_answers_are_named_errors(
             await client.status()
 
 
+@pytest.mark.parametrize("status", [404, 409])
+async def test_message_names_its_code_once(status: int, serve: Serve) -> None:
+    body = '{"error": {"code": "evidence-unavailable", "message": "evidence-unavailable: it was pruned"}}'
+    async with NodeApi(await serve(answer(status, body)), token="t") as client:
+        with pytest.raises(CommandError, match=r"^evidence-unavailable: it was pruned"):
+            await client.status()
+
+
 async def test_token_does_not_follow_a_redirect(serve: Serve) -> None:
     asked: list[str] = []
 

@@ -15,7 +15,7 @@ async def test_a_socket_takes_the_families_that_its_address_means(host, families
     try:
         listening = await open_socket(host, 0, backlog=8)
     except OSError as error:
-        pytest.skip(f"this machine has no IPv6: {error}")
+        pytest.skip(f"no right to listen on IPv6: {error}")
     with listening:
         port = listening.getsockname()[1]
         for address in ("127.0.0.1", "::1"):
