@@ -63,11 +63,12 @@ def creating_for(uid: int, gid: int, folders: Iterable[Path]) -> Iterator[None]:
     """
     if IS_LINUX:
         _add_hook()
-    _owners.append(_Owner(uid=uid, gid=gid, prefixes=tuple(f"{path.resolve()}/" for path in folders)))
+    owner = _Owner(uid=uid, gid=gid, prefixes=tuple(f"{path.resolve()}/" for path in folders))
+    _owners.append(owner)
     try:
         yield
     finally:
-        _owners.pop()
+        _owners.remove(owner)
         _switch_back()
 
 

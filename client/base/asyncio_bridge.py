@@ -16,6 +16,8 @@ from functools import partial, wraps
 from inspect import signature
 from typing import Any, ClassVar, Concatenate, Final, Self
 
+from facechain.system.files.lock_waits import cancellation
+
 _Ready = Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]]
 """Delivers a started thread's event loop and the event that ends it, or the error that kept it from starting."""
 _SIGNAL_CHECK_SECONDS: Final = 0.2
@@ -32,13 +34,17 @@ async def in_thread[**ArgumentsP, ResultT](
     """Run a blocking function in a worker thread, and return its result.
 
     If the calling task is cancelled, even several times, CancelledError is raised only after the function has finished.
+    The function gives up only a long wait for a lock.
     """
+    context, cancelled = contextvars.copy_context(), threading.Event()
+    context.run(cancellation.set, cancelled)
     # Unlike a task, this future is not cancelled when the event loop shuts down.
-    call = partial(contextvars.copy_context().run, partial(function, *given, **named))
+    call = partial(context.run, partial(function, *given, **named))
     work = asyncio.get_running_loop().run_in_executor(None, call)
     try:
         await asyncio.wait([work])
     except asyncio.CancelledError:
+        cancelled.set()
         while not work.done():
             with suppress(asyncio.CancelledError):
                 await asyncio.wait([work])
