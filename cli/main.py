@@ -93,6 +93,7 @@ _SECTIONS: Final = {
     },
     "Train and evaluate generators (training needs the 'producer' extra)": {
         "cli.production.crop:crop": "Find, align and crop the faces in photographs, for training.",
+        "cli.registry.forget:forget": "Stop treating synthetic images as real faces.",
         "cli.production.train:train": "Train a generator on real faces.",
         "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
         "cli.production.evaluate:evaluate": "Measure a generator or a set of images against held-out people.",
@@ -148,6 +149,7 @@ ON_WINDOWS: Final = (
     "mark",
     "certificate",
     "anonymize",
+    "forget",
     "doctor",
 )
 """The commands that also work on Windows. The others need Linux or macOS."""

@@ -109,8 +109,18 @@ class DataDir:
         return self.root / "names"
 
     @property
-    def image_index(self) -> Path:
+    def known_images(self) -> Path:
         """The SQLite database with what facechain has learned about images, such as that a run trained on them."""
+        return self.root / "known-images.sqlite"
+
+    @property
+    def batch_index(self) -> Path:
+        """The SQLite database that finds batches in the outbox, from which it can be built again."""
+        return self.root / "batch-index.sqlite"
+
+    @property
+    def former_image_index(self) -> Path:
+        """The SQLite database in which release 0.17.0 kept both `known_images` and `batch_index`."""
         return self.root / "image-index.sqlite"
 
     @property

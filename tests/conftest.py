@@ -193,9 +193,11 @@ def _own_folders_and_settings(tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 
 @pytest.fixture(autouse=True)
-def _no_images_of_other_tests(_own_folders_and_settings: None) -> None:
-    """Forget the images that earlier tests have shown to the default data directory, which every gate consults."""
-    DataDir(root=default_data_dir()).image_index.unlink(missing_ok=True)
+def _no_images_of_other_tests(_own_folders_and_settings: None) -> Iterator[None]:
+    """Forget the images that other tests and shared fixtures show to the default data directory, which every gate consults."""
+    (file := DataDir(root=default_data_dir()).known_images).unlink(missing_ok=True)
+    yield
+    file.unlink(missing_ok=True)
 
 
 @pytest.fixture(scope="module")

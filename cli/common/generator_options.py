@@ -144,7 +144,7 @@ def load_faces(
 
     By default, the loader guesses whether each subfolder holds the images of one person. If `people` is
     `TABLES_OR_FOLDERS`, it takes that for granted. `rules` are those of an existing training run; by default the
-    latest apply. With `remembers`, the faces are added to the data directory's index.
+    latest apply. With `remembers`, the faces are remembered as real.
     """
     from facechain.gan.real_faces.datasets import open_dataset, remember_real
     from facechain.gan.real_faces.identities import PeopleRule

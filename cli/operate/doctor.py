@@ -40,6 +40,7 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     directory, it checks the installation and your own files, and queries the node that your other commands
     use. It changes nothing, and exits with code 2 if there is a problem.
     """
+    from facechain.node.maintenance.doctor_checks import examine_known_images
     from facechain.node.maintenance.doctor_findings import CheckSeverity
     from facechain.node.maintenance.doctor_installation import expects_node
     from facechain.node.settings.config import load_config
@@ -51,6 +52,7 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
             findings = _examine(settings)
         else:
             findings = _examine_client(settings)
+        findings += examine_known_images(settings.data_dir)
     rows = [(item.name, item.state, item.found) for item in findings]
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
     lines += [line for item in findings for line in _advice_lines(item)]

@@ -102,7 +102,7 @@ def cluster(
         write_umap,
     )
     from facechain.gan.producing.clusters.stage_record import clustering_record, stages_before_clustering
-    from facechain.media.privacy.image_index import ImageIndex
+    from facechain.media.privacy.known_images import KnownImages
 
     check_result_folder(out)
     if earlier is not None:
@@ -120,7 +120,7 @@ def cluster(
     digest = write_clustering(result, faces.names, previews, out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed), images=previews)
-    stored.remember_charts(out, shown_images(result), ImageIndex.usual())
+    stored.remember_charts(out, shown_images(result), KnownImages())
     source = before[-1].label if before else None
     record = clustering_record(result, options, source, shape=faces.images.shape[1:3])
     write_stages(out, extend(before, record), stored.verdict())

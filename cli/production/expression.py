@@ -439,10 +439,15 @@ def _load(
 ) -> LabelledFaces:
     from facechain.gan.models.expression.dataset import open_faces, with_selection
     from facechain.gan.real_faces.reading_rules import LATEST_RULES
+    from facechain.media.privacy.known_images import KnownImages
 
     with progress_bar(None, "decode") as advance:
         faces = open_faces(
-            path, resolution=resolution, progress=lambda _: advance(1), rules=rules or LATEST_RULES
+            path,
+            resolution=resolution,
+            progress=lambda _: advance(1),
+            rules=rules or LATEST_RULES,
+            memory=KnownImages(),
         )
     if for_training:
         faces = with_selection(faces)

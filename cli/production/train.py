@@ -384,7 +384,7 @@ def _open_run(
     from facechain.gan.base.device import open_device
     from facechain.gan.models.generators.lineage import remember_generator
     from facechain.gan.real_faces.reading_rules import rules_to_train
-    from facechain.media.privacy.image_index import ImageIndex
+    from facechain.media.privacy.known_images import KnownImages
 
     config, out, data = options.config, options.out, options.data
     if not resume:
@@ -394,7 +394,7 @@ def _open_run(
         remembers, rules = group.leads and not is_dry_run, rules_to_train(out, resume=resume)
         faces = _read_faces(options, rules, remembers=remembers, quiet=not group.leads)
         for source in weights.sources if weights is not None and remembers else ():
-            remember_generator(source, ImageIndex.usual())
+            remember_generator(source, KnownImages())
         make_run = _run_maker(
             config, out, data, faces, options.detector, device=where, group=group, resume=resume
         )
@@ -408,11 +408,11 @@ def _read_faces(
     options: TrainingAdvice, rules: ReadingRules | None, *, remembers: bool, quiet: bool = False
 ) -> FaceSet:
     from facechain.gan.real_faces.cropping.missing_photographs import check_consent
-    from facechain.media.privacy.image_index import ImageIndex
+    from facechain.media.privacy.known_images import KnownImages
 
     side, people = options.config.generator.resolution, options.config.people
     faces = load_faces(options.data, side, people=people, rules=rules, quiet=quiet, remembers=remembers)
-    check_consent(faces, options.data, ImageIndex.usual())
+    check_consent(faces, options.data, KnownImages())
     return faces
 
 

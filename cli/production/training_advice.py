@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from facechain.gan.models.config import TrainingConfig
     from facechain.gan.training.next_run import NextRun
-    from facechain.media.privacy.image_index import ImageIndex
+    from facechain.media.privacy.known_images import KnownImages
 
 _SMALLER: Final = "train smaller networks, or use fewer faces"
 _UNKNOWN_START: Final = "GENERATOR"
@@ -184,14 +184,14 @@ class TrainingAdvice:
         return (next((name for name in BUILT_IN if BUILT_IN[name] == file), str(file or _UNKNOWN_START)),)
 
 
-def train_again(index: ImageIndex, run: Path, data: Path) -> str:
+def train_again(index: KnownImages, run: Path, data: Path) -> str:
     """Return the advice to train a new generator on `data`, with the settings and the starting weights of `run`."""
     from facechain.gan.models.checkpoints import GENERATOR_FILE
     from facechain.gan.models.generators.load_generator import file_digest
     from facechain.gan.training.next_run import repeated
     from facechain.gan.training.resumed_settings import read_resumed_settings
     from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES
-    from facechain.media.privacy.image_index import Fact
+    from facechain.media.privacy.facts import Fact
 
     if (own := read_resumed_settings(run)) is None:
         return Step(

@@ -18,8 +18,9 @@ from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSea
 from facechain.media.files.report_label import ReportContent, read_report_label
 from facechain.media.formats.identification import format_of
 from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
-from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.privacy.image_hashes import ImageHashes
 from facechain.media.privacy.rules import Finding, Findings, merged
 from facechain.system.errors import FileRejected
 from facechain.system.files.file_sources import Source
@@ -35,6 +36,8 @@ class PrivateContent:
     found: Findings = field(default_factory=dict)
     attached_images: dict[tuple[bytes, bytes], str] = field(default_factory=dict)
     """The names of the images that are published without being registered, by pixel hash and file hash."""
+    fingerprints: dict[bytes, bytes] = field(default_factory=dict)
+    """The perceptual hashes of the images that were decoded here, by file hash."""
     verdict: GeneratorVerdict = field(default_factory=GeneratorVerdict)
     """What the records beside and above the registered images say about their generators."""
     private_generators: frozenset[bytes] = frozenset()
@@ -52,6 +55,7 @@ class PrivateContent:
         return cls(
             found=merged(*(part.found for part in parts)),
             attached_images=dict(item for part in parts for item in part.attached_images.items()),
+            fingerprints=dict(item for part in parts for item in part.fingerprints.items()),
             verdict=GeneratorVerdict.of_all(part.verdict for part in parts),
             private_generators=frozenset(digest for part in parts for digest in part.private_generators),
         )
@@ -117,7 +121,10 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
     found = private_in(name, data, hides_text=has_hidden_text(pixels))
     renamed = [Finding.UNFILTERED_ATTACHMENT if what == Finding.UNFILTERED else what for what in found]
     content = PrivateContent.of([(name, [*renamed, *copies])])
-    return replace(content, attached_images={(pixel_hash(pixels), sha256(data)): name})
+    (pixels_hash, file_hash), fingerprint = ImageHashes.of_pixels(pixels, sha256(data))
+    return replace(
+        content, attached_images={(pixels_hash, file_hash): name}, fingerprints={file_hash: fingerprint}
+    )
 
 
 def in_archive(name: str, file: IO[bytes]) -> PrivateContent:
@@ -155,6 +162,7 @@ def search_files(path: Path, images: Collection[bytes], attached: Collection[byt
                     names.append(name)
                     private = private_in(name, data, hides_text=read_hidden_text(data) is not None)
                     found.append(PrivateContent.of([(shown, private)]))
+                    found.append(PrivateContent(fingerprints={digest: ImageHashes.of_file(data).fingerprint}))
                 elif digest in attached:
                     found.append(in_attachment(shown, data, search.of_member(path, name)))
                     found.append(in_report(shown, data))

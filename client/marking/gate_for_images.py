@@ -20,9 +20,9 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.disclosure import Options, in_python
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
 from facechain.media.marks.facts.prompts_hidden_in_pixels import read_hidden_text
-from facechain.media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import copy_rows
+from facechain.media.pixels.pixel_hashing import Pixels, file_hash
+from facechain.media.privacy.facts import copy_rows
+from facechain.media.privacy.image_hashes import ImageHashes
 from facechain.media.privacy.rules import Finding, with_known
 
 from .recognize_own_images import ASK_SECONDS
@@ -90,7 +90,8 @@ async def check_marked(
         publishes_files=is_published,
         disclose=disclose,
         images=[
-            (digest, file_hash(marked.data)) for digest in dict.fromkeys((marked.pixel_hash, original[0]))
+            (digest, file_hash(marked.data))
+            for digest in dict.fromkeys((marked.pixel_hash, original.keys[0]))
         ],
         describe=lambda _: NAME,
         content=PrivateContent(found=with_known({what: [NAME] for what in found}, known)),
@@ -104,7 +105,7 @@ async def check_marked(
         error.advice = error.ways_forward(_in_mark) if error.kinds else error.advice
         raise
     if known:  # a customer's image needs no row, because its copy is registered at once
-        await in_thread(index.images.add, copy_rows([(original[0], marked.pixel_hash)]))
+        await in_thread(index.images.add, copy_rows([(original.keys[0], marked.pixel_hash)]))
 
 
 def _in_mark(options: Options) -> str | None:
@@ -114,17 +115,18 @@ def _in_mark(options: Options) -> str | None:
     return "pass publish=False" + ("" if "--unpublished" in options else ", perceptual_hash=False")
 
 
-def _hashes_of(given: Markable) -> list[bytes]:
-    """Return the pixel hash of the caller's image, followed by its file hash if it is a file."""
+def _hashes_of(given: Markable) -> ImageHashes:
+    """Return the hashes of the caller's image, with a file hash only if it is a file."""
     from facechain.media.marks.encode_image import plain_image
 
     if isinstance(given, bytes | bytearray | memoryview):
-        return hashes_of(bytes(given))
+        return ImageHashes.of_file(bytes(given))
     image, file = plain_image(given), io.BytesIO()
     if image.mode == "RGB":
-        return [pixel_hash(Pixels.from_pillow(image))]
+        return ImageHashes.of_pixels(Pixels.from_pillow(image))
     image.save(file, "PNG", compress_level=0)  # only the decoder knows how to hash transparency
-    return hashes_of(file.getvalue())[:1]
+    keys, fingerprint = ImageHashes.of_file(file.getvalue())
+    return ImageHashes(keys[:1], fingerprint)
 
 
 def _private_content(given: Markable, published: bytes | None) -> set[str]:

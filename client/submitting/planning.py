@@ -277,7 +277,7 @@ async def plan_batch(
     find_genesis: Callable[[], Awaitable[Genesis]],
 ) -> BatchPlan:
     """Check a batch for a dry run, and summarise what submitting it would register. This works without a node."""
-    folder, draft = draft_batch(outbox, folder, request)
+    folder, draft = await in_thread(draft_batch, outbox, folder, request)
     await check_planned_batch(client, outbox, draft, folder.records)
     await try_gate(Candidate.of(client, outbox, folder, draft, request.data_dir))
     if client is not None:

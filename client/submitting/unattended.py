@@ -155,7 +155,7 @@ class UnattendedSubmitter:
         client, key = submitter.client, self.key.public
         network = (await client.status()).network_id
         recent = _Selection(self.outbox, lambda draft: draft.author == key)
-        newest = next(published(reversed(recent.batches()), network), None)
+        newest = next(published(reversed(await in_thread(recent.batches)), network), None)
         lost: list[OutboxBatch] = []
         if (
             await reopen_lost(client, recent)

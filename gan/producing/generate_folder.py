@@ -33,7 +33,8 @@ from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from facechain.media.pixels.png_encoding import PngEncoding
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
+from facechain.media.privacy.facts import Fact, rows_of, unfiltered_rows
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders, sync_files
 
@@ -85,6 +86,8 @@ def generate_folder(
     remember_generator(loaded, settings.index)
     verdict = verdict_on(loaded)
     label = OriginLabel.UNFILTERED if verdict and verdict.may_be_copies else None
+    if label is not None:
+        settings.index.check_writable()
     remember = Stage(partial(_remember, settings.index, verdict or GeneratorVerdict()), Place.ANY_PROCESS)
     record = partial(write_record, out, verdict=verdict, is_seed_guessable=not options.is_seed_random)
     make_folders(out)
@@ -162,7 +165,7 @@ def _copy(copies: CopyOptions, chunk: Chunk) -> Chunk:
     return replace(chunk, pixels=np.stack([make_copy(image, options=copies) for image in chunk.pixels]))
 
 
-def _remember(index: ImageIndex, verdict: GeneratorVerdict, chunk: Chunk) -> Chunk:
+def _remember(index: KnownImages, verdict: GeneratorVerdict, chunk: Chunk) -> Chunk:
     index.add(rows_of(Fact.GENERATED, chunk.pixel_hashes), unfiltered_rows(chunk.pixel_hashes, verdict))
     return chunk
 

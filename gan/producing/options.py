@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from facechain.gan.base.provenance_records import StageRecord
     from facechain.media.dataset.seed_store import SeedUse
     from facechain.media.marks.generator_model import Model
-    from facechain.media.privacy.image_index import ImageIndex
+    from facechain.media.privacy.known_images import KnownImages
     from facechain.media.watermark.interface import Watermarks
 
     from .clusters.clustering import ClusteringOptions
@@ -194,7 +194,7 @@ class ProducerSettings:
     messages: Messages = field(default_factory=Messages)
 
     @property
-    def index(self) -> ImageIndex:
-        from facechain.media.privacy.image_index import ImageIndex
+    def index(self) -> KnownImages:
+        from facechain.media.privacy.known_images import KnownImages
 
-        return ImageIndex(self.data_dir.root)
+        return KnownImages(self.data_dir.root)

@@ -17,7 +17,7 @@ from facechain.gan.real_faces.aligned_crops import are_crops
 from facechain.gan.real_faces.data_record import TrainedSet
 from facechain.media.disclosure import LEAVE_OUT, Options, Refusal
 from facechain.media.files.generator_verdict import UNKNOWN_DATA
-from facechain.media.privacy.image_index import Fact
+from facechain.media.privacy.facts import Fact
 from facechain.media.privacy.rules import Facts, Finding, in_verdict
 from facechain.system.command_lines import join_words
 

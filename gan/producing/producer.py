@@ -197,6 +197,8 @@ def open_producer(
     is_new = stopped is None and not (out / BATCH_FILE).exists() and not is_damaged(out)
     source = _open_source(options, settings, begun_with or stopped_generator(out), is_new=is_new)
     check_source(options, source)
+    if (verdict := source.verdict(None)) is not None and verdict.may_be_copies:
+        settings.index.check_writable()
     rename = settings.rename or _with_neutral_names
     source = replace(source, stages=rename(source.stages, is_model_chosen=source.model is not None))
     if is_new and options.reference is None and options.filter_kind != "none":

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from facechain.media.dataset.layout import FACE_CHARTS
 from facechain.media.privacy.charts import chart_rows
-from facechain.media.privacy.image_index import Fact, Row, copy_rows, rows_of, unfiltered_rows
+from facechain.media.privacy.facts import Fact, Row, copy_rows, rows_of, unfiltered_rows
 
 from .chunk import Chunk
 

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from facechain.gan.base.errors import DatasetError
 from facechain.media.formats.identification import SUFFIXES
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 
 from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
 from .decode_image import Cut
@@ -25,7 +25,7 @@ from .identities import IdentityResolver, PeopleRule, PeopleSource, folder_of, n
 from .ingest_statistics import IngestStatistics
 from .list_files import list_files
 from .reading_rules import LATEST_RULES, ReadingRules
-from .remembered_faces import RealFaces, remember_faces
+from .remembered_faces import RealFaces, remember_faces, remember_place
 from .source_duplicates import group_leaders, twin_pairs
 
 IMAGE_SUFFIXES = SUFFIXES
@@ -54,7 +54,8 @@ class FaceSet:
         rules: the rules by which the files were chosen and the people were named.
         twins: the names of images that are re-saved or mirrored copies of each other. A subset keeps them all.
         held_out_with: maps a person, or an unnamed image, to the one whose side of the split it shares for a twin's sake.
-        real_keys: the index's keys of the real faces in the whole data set, if it was read `as_real`.
+        real_keys: the keys of the real faces in the whole data set, if it was read `as_real`.
+        real_fingerprints: their perceptual hashes, as `remember_faces` takes them.
     """
 
     images: Pixels
@@ -73,6 +74,7 @@ class FaceSet:
     twins: tuple[tuple[str, str], ...] = field(default=(), compare=False, repr=False)
     held_out_with: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     real_keys: bytes = field(default=b"", compare=False, repr=False)
+    real_fingerprints: bytes = field(default=b"", compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -215,6 +217,7 @@ def open_dataset(
     for file in list_files(path, census, rules):
         if skip(file.path) or not (intake.take(file) or people.take(file)):
             census.leave_file(file.path)
+    keys, fingerprints = (b"", b"") if real is None else real.hashes()
     faces = FaceSet(
         images=intake.frames(path),
         names=tuple(intake.names),
@@ -228,16 +231,19 @@ def open_dataset(
         path=path,
         file_hashes=intake.hashes_by_name,
         rules=rules,
-        real_keys=b"" if real is None else real.keys(),
+        real_keys=keys,
+        real_fingerprints=fingerprints,
     )
     pairs = twin_pairs([intake.sketches[name] for name in faces.names]) if intake.sketches else ()
     twins = group_leaders((faces.names[first], faces.names[second]) for first, second in pairs)
     return faces.with_twins(tuple(twins.items()))
 
 
-def remember_real(faces: FaceSet, index: ImageIndex | None = None) -> FaceSet:
-    """Add a data set that was read `as_real` to an index, by default the usual one, and return it."""
-    remember_faces(index or ImageIndex.usual(), faces.real_keys, faces.digest, faces.path)
+def remember_real(faces: FaceSet, index: KnownImages | None = None) -> FaceSet:
+    """Remember a data set that was read `as_real`, by default in the usual data directory, and return it."""
+    remember_faces(index := index or KnownImages(), faces.real_keys, faces.real_fingerprints)
+    if faces.path is not None:
+        remember_place(index, faces.digest, faces.path)
     return faces
 
 

@@ -202,6 +202,8 @@ class ImageLoader:
         fitted = self._finish(fit(Image.fromarray(frame), self._resolution))
         self._check_fits(name, fitted)
         self._add(name, name, fitted, content)
+        if self._real is not None:
+            self._real.take_image(b"", content, Image.fromarray(frame).convert("RGB"), is_transparent=False)
         return True
 
     def _check_fits(self, path: str, frame: Pixels) -> None:

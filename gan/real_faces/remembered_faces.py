@@ -1,4 +1,4 @@
-"""Tells the data directory's index which images are real faces, so that no copy of them is published.
+"""Tells `KnownImages` which images are real faces, so that no copy of them is published.
 
 These are the images of a data set that a command reads as real, except those that say that they are generated. A run
 also lists them in its own folder, for a data directory that was not there when it trained.
@@ -7,28 +7,29 @@ Source: ``docs/formats.md``, section "Training images".
 """
 
 import os
-from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections import defaultdict
+from collections.abc import Container, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+import numpy as np
 from PIL import Image
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.layout import MANIFEST_FILE, files_in_manifest
-from facechain.media.formats.chunks import is_bare_webp
 from facechain.media.formats.identification import SUFFIXES
+from facechain.media.marks.generated_files import says_generated
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES, detailed_hashes
 from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
-from facechain.media.pixels.png_batch_decoder import has_only_pixels
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import KEY_BYTES, Fact, ImageIndex, rows_of
+from facechain.media.privacy.facts import KEY_BYTES, Fact, Row, rows_of
+from facechain.media.privacy.image_hashes import ImageHashes
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.errors import ExplainedError
 
 from .list_files import File, one_file
 
-_STATEMENTS: Final = (b"AlgorithmicMedia", b"c2pa", b"tEXt", b"zTXt", b"Exif", b"EXIF", b"eXIf")
-"""A file without any of these states no generator, so its metadata need not be parsed."""
 _MANIFEST_BYTES_MAX: Final = 2**28
 _WAITING_BYTES_MAX: Final = 2**19
 """Small images are hashed in groups of this size, because decoding drives that code out of the processor's caches."""
@@ -36,34 +37,17 @@ _FEW_IMAGES: Final = 8
 """A group of so few images has large ones, which a second thread hashes. Small ones are not worth handing over."""
 
 
-def says_generated(data: bytes) -> bool:
-    """Return whether an image file says that it was generated or anonymised. A crop never does, even once it is marked."""
-    if is_bare_webp(data) or has_only_pixels(data):  # searching the pixels would slow down reading a data set
-        return False
-    if b"FacechainOrigin" in data:
-        return b"real-faces" not in data
-    if not any(map(data.__contains__, _STATEMENTS)):
-        return False
-    from facechain.media.marks.facts.fact_types import Origin
-    from facechain.media.marks.facts.generator_labels import read_labels
-    from facechain.media.marks.source_type_writer import stated_origins
-
-    origins = stated_origins(data)
-    return origins.isdisjoint({Origin.CAMERA, Origin.COMPOSITE}) and (
-        Origin.GENERATED in origins or bool(read_labels(data))
-    )
-
-
 class RealFaces:
     """Collects the hashes of the real faces among the files of a data set."""
 
     def __init__(self, path: Path) -> None:
-        self._pixels: dict[bytes, bytes] = {}
+        self._faces: dict[bytes, bytes] = {}
+        """For the hash of each file, the key of its pixels followed by its perceptual hash."""
         self._generated: set[bytes] = set()
         self._waiting: list[tuple[bytes, bytes, Image.Image, bool]] = []
         self._waiting_bytes = 0
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="remember")
-        self._in_thread: Iterable[tuple[bytes, bytes]] = ()
+        self._in_thread: Future[dict[bytes, bytes]] | None = None
         with suppress(OSError, ValueError):  # `path` may be the images of a batch
             self.take_record(one_file(path.resolve().with_name(MANIFEST_FILE)))
 
@@ -75,29 +59,31 @@ class RealFaces:
             self._hash_waiting()
 
     def _hash_waiting(self) -> None:
-        self._pixels.update(self._in_thread)  # this waits for the previous group, so that none pile up
-        large = {}
+        if self._in_thread is not None:  # this waits for the previous group, so that none pile up
+            self._faces |= self._in_thread.result()
+        opaque, self._in_thread = {}, None
         for data, digest, decoded, is_transparent in self._waiting:
             if says_generated(data):
                 continue
             if is_transparent:
-                self._pixels[digest] = hashes_of(data)[0]
-            elif len(self._waiting) > _FEW_IMAGES:
-                self._pixels[digest] = _hash_of(decoded)
+                self._faces[digest] = _hash_file(data)
             else:
-                large[digest] = decoded
-        self._in_thread = zip(large, self._thread.map(_hash_of, large.values()), strict=True)
+                opaque[digest] = decoded
+        if len(self._waiting) > _FEW_IMAGES:
+            self._faces |= _hash_images(opaque)
+        elif opaque:
+            self._in_thread = self._thread.submit(_hash_images, opaque)
         self._waiting, self._waiting_bytes = [], 0
 
-    def take_file(self, file: File) -> bytes:
-        """Note any file of the data set without decoding it, and return its SHA-256 if it is an image."""
+    def take_file(self, file: File, only: Container[bytes] | None = None) -> bytes:
+        """Note any file of the data set, and return its key if it is an image. With `only`, skip images with other keys."""
         if PurePosixPath(file.path).suffix.lower() not in SUFFIXES:
             self.take_record(file)
             return b""
         digest = sha256(data := file.read())
-        if not says_generated(data):
-            self._pixels[digest] = b""
-        return digest
+        if (only is None or digest[:KEY_BYTES] in only) and not says_generated(data):
+            self._faces[digest] = _hash_file(data)
+        return digest[:KEY_BYTES]
 
     def take_record(self, file: File) -> None:
         """Note the images that a file lists, if it is a manifest of `generate` or `produce`."""
@@ -105,27 +91,57 @@ class RealFaces:
             with suppress(ExplainedError, OSError):
                 self._generated |= files_in_manifest(file.read(_MANIFEST_BYTES_MAX))
 
-    def keys(self) -> bytes:
-        """Return the index's keys for the files and the pixels of the real faces, joined. Call this last."""
+    def hashes(self) -> tuple[bytes, bytes]:
+        """Return the keys and the fingerprints of the real faces, as `remember_faces` takes them. Call this last."""
         with self._thread:
             self._hash_waiting()
-            self._pixels.update(self._in_thread)
-        real = (pair for pair in self._pixels.items() if pair[0] not in self._generated)
-        return b"".join(file[:KEY_BYTES] + pixels[:KEY_BYTES] for file, pixels in real)
+            self._hash_waiting()
+        real = {file: face for file, face in self._faces.items() if file not in self._generated}
+        keys = b"".join(file[:KEY_BYTES] + face[:KEY_BYTES] for file, face in real.items())
+        return keys, b"".join(face for face in real.values() if len(face) > KEY_BYTES)
 
 
-def _hash_of(image: Image.Image) -> bytes:
-    return pixel_hash(Pixels.from_pillow(image))
+def _hash_file(data: bytes) -> bytes:
+    keys, fingerprint = ImageHashes.of_file(data)
+    return keys[0][:KEY_BYTES] + fingerprint
 
 
-def remember_faces(
-    index: ImageIndex, keys: bytes, digest: str | None = None, path: Path | None = None
-) -> None:
-    """Add the result of `RealFaces.keys` to the index, with the place of the data set that has this digest."""
-    if digest is not None and path is not None:
-        index.add([(bytes.fromhex(digest), Fact.DATA, os.fsencode(path.resolve()))])
+def _hash_images(images: Mapping[bytes, Image.Image]) -> dict[bytes, bytes]:
+    """Hash RGB images. Those of one size get their perceptual hashes together, which is several times faster."""
+    by_size, hashes = defaultdict[tuple[int, int], dict[bytes, Pixels]](dict), {}
+    for digest, image in images.items():
+        by_size[image.size][digest] = Pixels.from_pillow(image)
+    for group in by_size.values():
+        fingerprints = detailed_hashes(np.stack([pixels.to_array() for pixels in group.values()]))
+        for (digest, pixels), fingerprint in zip(group.items(), fingerprints, strict=True):
+            hashes[digest] = pixel_hash(pixels)[:KEY_BYTES] + fingerprint
+    return hashes
+
+
+def remember_faces(index: KnownImages, keys: bytes, fingerprints: bytes) -> None:
+    """Remember real faces.
+
+    `keys` joins the keys of their files and pixels. `fingerprints` joins the key of each one's pixels and its
+    perceptual hash.
+    """
     if keys:
-        index.add_once(sha256(keys), lambda: rows_of(Fact.REAL, split_keys(keys)))
+        index.add_once(list_key(keys), lambda: face_rows(keys, fingerprints))
+
+
+def list_key(keys: bytes) -> bytes:
+    """Return the key that says that the faces with these keys are remembered, with their perceptual hashes."""
+    return sha256(b"with fingerprints" + keys)
+
+
+def face_rows(keys: bytes, fingerprints: bytes) -> Iterator[Row]:
+    yield from rows_of(Fact.REAL, split_keys(keys))
+    for at in range(0, len(fingerprints), size := KEY_BYTES + HASH_BYTES):
+        yield fingerprints[at : at + KEY_BYTES], Fact.FINGERPRINT, fingerprints[at + KEY_BYTES : at + size]
+
+
+def remember_place(index: KnownImages, digest: str, path: Path) -> None:
+    """Remember where the data set with this digest is."""
+    index.add([(bytes.fromhex(digest), Fact.DATA, os.fsencode(path.resolve()))])
 
 
 def split_keys(keys: bytes) -> Iterator[bytes]:

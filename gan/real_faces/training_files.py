@@ -10,14 +10,18 @@ Source: ``docs/formats.md``, section "Training images".
 """
 
 import os
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from facechain.consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
 from facechain.consensus.base.hashing import sha256
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
+from facechain.media.privacy.facts import Fact, Row, rows_of
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders
@@ -28,7 +32,7 @@ from .ingest_statistics import IngestStatistics
 from .list_files import list_files
 from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of a run's layout
 from .reading_rules import LATEST_RULES
-from .remembered_faces import RealFaces, remember_faces, split_keys
+from .remembered_faces import RealFaces, face_rows, list_key, remember_place, split_keys
 
 LIST_FILE: Final = Path(OPERATOR_FOLDER, "training-images.bin")
 _FORMAT: Final = b"facechain-training-images-1\n"
@@ -78,7 +82,7 @@ def write_training_list(run: Path, training: FaceSet) -> None:
 
 
 def write_real_faces(run: Path, keys: bytes) -> None:
-    """Save the index's keys of all the real faces that a run has read, including the held-out ones."""
+    """Save the keys of all the real faces that a run has read, including the held-out ones."""
     write_file(run / REAL_FACES_FILE, _REAL_FACES_FORMAT + sha256(keys) + keys, mode=0o600)
 
 
@@ -87,32 +91,42 @@ def note_weak_for_people(run: Path) -> None:
     write_file(run / WEAK_FILE, b"facechain-weak-for-people-1\n", mode=0o600)
 
 
-def remember_run(run: Path, index: ImageIndex) -> None:
-    """Add a run's real faces to an index that lacks them.
+def remember_run(run: Path, index: KnownImages) -> None:
+    """Remember a run's real faces, unless that is done.
 
-    An older run lists only the files that it trained on, whether or not they were generated. Its data tells more, if
-    that is still there.
+    The run lists their exact hashes, and an older one only those of the files that it trained on, whether or not they
+    were generated. The perceptual hashes and the rest come from its data, if that is still there.
     """
-    record = read_data_record(run)
-    digest, path = (record.digest, Path(record.path)) if record and record.path else (None, None)
-    if (keys := _checked(run / REAL_FACES_FILE, _REAL_FACES_FORMAT)) is not None:
-        remember_faces(index, keys, digest, path)
-        index.add([(bytes.fromhex(record.digest), Fact.RUN, os.fsencode(run.resolve()))] if record else ())
-    elif rows := _checked(run / LIST_FILE, _FORMAT):
-        remember_faces(index, b"", digest, path)
-        index.add_once(sha256(rows), lambda: rows_of(Fact.REAL, _older_keys(run, path)))
+    record, keys = read_data_record(run), _checked(run / REAL_FACES_FILE, _REAL_FACES_FORMAT)
+    listed = b"".join(row[:_HASH_BYTES] for row in _read_list(run)) if keys is None else keys
+    data = Path(record.path) if record and record.path else None
+    try:
+        if listed:
+            index.add_once(list_key(listed), partial(_rows_from_data, data, listed, is_older=keys is None))
+    except _DataGoneError:
+        index.add_once(sha256(listed), partial(face_rows, listed, b""))
+    if record and data:
+        remember_place(index, record.digest, data)
+    if record and keys is not None:
+        index.add([(bytes.fromhex(record.digest), Fact.RUN, os.fsencode(run.resolve()))])
 
 
-def _older_keys(run: Path, data: Path | None) -> set[bytes]:
-    keys = {row[:_HASH_BYTES] for row in _read_list(run)}
-    if data is not None:
-        with suppress(OSError, ExplainedError):
-            real, read = RealFaces(data), set[bytes]()
-            for file in list_files(data, IngestStatistics(), LATEST_RULES):
-                read.add(real.take_file(file)[:_HASH_BYTES])
-            if not keys.isdisjoint(read):  # or else other images have taken that place
-                return (keys - read).union(split_keys(real.keys()))
-    return keys
+class _DataGoneError(Exception):
+    """A run's data cannot be read, or other images have taken its place."""
+
+
+def _rows_from_data(data: Path | None, listed: bytes, *, is_older: bool) -> Iterator[Row]:
+    if data is None:
+        raise _DataGoneError
+    real, keys = RealFaces(data), set(split_keys(listed))
+    try:
+        files = list_files(data, IngestStatistics(), LATEST_RULES)
+        read = {real.take_file(file, only=None if is_older else keys) for file in files}
+    except (OSError, ExplainedError) as error:
+        raise _DataGoneError from error
+    if keys.isdisjoint(read):
+        raise _DataGoneError
+    return chain(rows_of(Fact.REAL, keys - read), face_rows(*real.hashes()))
 
 
 def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_start: bool) -> Coverage:
@@ -154,7 +168,7 @@ def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_s
     )
 
 
-def holds_all_of(faces: FaceSet, trained: TrainedSet, index: ImageIndex | None) -> bool:
+def holds_all_of(faces: FaceSet, trained: TrainedSet, index: KnownImages | None) -> bool:
     """Return whether `faces` are known to include every image of `trained` that was learned.
 
     If `trained` names no run, as for a folder of generated images, `index` may know one on the same data. That one

@@ -104,8 +104,9 @@ from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, VERDICT_FIELD, GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import ImageIndex, unfiltered_rows
+from facechain.media.privacy.facts import unfiltered_rows
+from facechain.media.privacy.image_hashes import hashes_of
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_atomically, write_file
 from facechain.system.files.file_names import SAMPLES
@@ -508,7 +509,7 @@ class TrainingRun:
         """
         loaded = load_generator(generator)
         verdict = GeneratorVerdict(unfiltered_data=(UNKNOWN_DATA,) if trained_sets(loaded) else ())
-        ImageIndex.usual().add(
+        KnownImages().add(
             generator_rows(loaded.digest, self.folder), unfiltered_rows(hashes_of(grid)[:1], verdict)
         )
         grid = OriginLabel.UNFILTERED.written_into(grid) if verdict.unfiltered_data else grid
@@ -546,7 +547,7 @@ class TrainingRun:
         finished = self.trainer.step >= self.trainer.last_step
         if self.group.leads:
             stages = self._stages(digest := self._write_result())
-            ImageIndex.usual().add(generator_rows(digest, self.folder))
+            KnownImages().add(generator_rows(digest, self.folder))
             write_stages(self.folder, (*stages, *self._measurements(stages)))
             if finished and self.config.privacy.active:
                 SecretFolder.of(self.folder).end()

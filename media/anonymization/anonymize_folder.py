@@ -29,6 +29,7 @@ from facechain.media.errors import OutOfMemoryError, TargetExistsError
 from facechain.media.faces.alignment import Box
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.pixels.limits import ImageRejected
+from facechain.media.privacy.known_images import KnownImages, NotRecordedError
 from facechain.system.errors import ConfigError, ExplainedError
 from facechain.system.files.file_names import NAS_FOLDER_NAMES
 from facechain.system.files.s3_folders import S3Path, location_of
@@ -156,7 +157,8 @@ def anonymize_files(
     """Replace the faces in photographs, and save the results in the folder `out`.
 
     Each result keeps its relative path. If one photograph fails, the others are still processed. Results that
-    are already in `out` count as finished, so you can repeat a call to resume it.
+    are already in `out` count as finished, so you can repeat a call to resume it. The photographs with a face
+    are remembered as real and their results as private, so that neither is published by mistake.
 
     Args:
         paths: one or more images, folders, zip archives and `s3://` URLs. Links to files are followed.
@@ -217,6 +219,7 @@ class FolderRun:
     anonymizer: Anonymizer
     review: ReviewFolder | None
     real_faces: RealFaceSearch
+    memory: KnownImages
     _corrected: dict[str, list[str]] = field(default_factory=dict)
     """The names of the reviewed results, present or deleted, that this run does not write, by their `without_suffix`."""
     _photograph_hashes: dict[str, bytes] = field(default_factory=dict)
@@ -322,10 +325,14 @@ class FolderRun:
             job, done = outcome()
             if done and done.is_changed:  # signing it may fail
                 self.real_faces.learn(image, job, done)
+                self.memory.add(done.rows)
             if done and not self.anonymizer.replace and "replace" in done.other_options:
                 self.real_faces.learn(image, job, done)
+                self.memory.add(done.rows)
                 return RefusedFile(source=image.name, error=self._has_replaced_faces(image))
             return self.store(image, job, mark_photograph(job, done, self.anonymizer.marker))
+        except NotRecordedError:
+            raise
         except (ExplainedError, ImageRejected) as error:
             error.__cause__ = error.__context__ = None  # their tracebacks would keep the photograph in memory
             return RefusedFile(source=image.name, error=error.with_traceback(None))
@@ -390,6 +397,7 @@ class FolderRun:
         name = image.output_name
         if done is None:
             raise self.folder.taken_error(image)
+        self.memory.add(done.rows)
         if self.review and done.state and job.states[:1] != (done.state,):
             present = job.earlier and sha256(job.earlier[0])
             earlier = [state for state in job.states if state.entry.file_hash == present] or job.states
@@ -476,6 +484,7 @@ def open_run(
         folder.stand_in_sets[anonymizer.stand_ins.digest] = anonymizer.stand_ins.file_hashes
     if review is not None:
         review.check_outside(target)
+    (memory := KnownImages()).check_writable()
     with (
         folder.opened(),
         nullcontext() if review is None else review.opened(),
@@ -492,4 +501,5 @@ def open_run(
             anonymizer=anonymizer,
             review=review,
             real_faces=RealFaceSearch(folder, review),
+            memory=memory,
         )

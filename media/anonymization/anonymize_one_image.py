@@ -19,10 +19,12 @@ from facechain.media.faces.detection.panorama import find_sphere, search_panoram
 from facechain.media.formats.identification import GIF
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.errors import ConfigError
 
 from .face_covers import Cover
 from .painter import FacePainter, shipped_painter
+from .remember_photographs import photograph_rows
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
 from .strip_metadata import BareImage, read_bare
 
@@ -76,7 +78,7 @@ def anonymize_image(
 
     With the detector from `open_detector`, each new face is checked for shape, skin colour and sharpness. A
     face that fails the check or cannot be aligned is covered instead, and its `fill_reason` in the result
-    says why.
+    says why. The original is remembered as real and the result as private, so that neither is published by mistake.
 
     Args:
         data: the bytes of an image file.
@@ -97,13 +99,44 @@ def anonymize_image(
         ImageRejected: `data` is not an image, is damaged, exceeds a limit, or has several frames or pages.
         ConfigError: `data` is itself one of the portraits in `stand_ins`.
     """
+    done = replace_faces(
+        data,
+        detector,
+        OutputOptions(max_size=max_size, file_format=file_format, quality=quality),
+        steer=steer,
+        painter=painter,
+        stand_ins=stand_ins,
+        rng=rng,
+        cover=cover,
+        replace=replace,
+        keep_credit=keep_credit,
+    )
+    if done.faces:
+        KnownImages().add(photograph_rows(data, done.data))
+    return done
+
+
+def replace_faces(
+    data: bytes,
+    detector: Detector,
+    output: OutputOptions,
+    *,
+    steer: bool,
+    painter: FacePainter | None,
+    stand_ins: StandIns | None,
+    cover: Cover,
+    replace: bool,
+    keep_credit: bool,
+    rng: np.random.Generator | None = None,
+) -> AnonymizedImage:
+    """Do what `anonymize_image` does without writing any file, as a worker on another machine must."""
     if stand_ins is not None and sha256(data) in stand_ins.file_hashes:
         raise ConfigError(
             "this photograph is also one of the stand-ins, so its face could be replaced with itself",
             advice="use only generated portraits as stand-ins",
         )
     full, rng = read_bare(data), rng or np.random.default_rng()
-    image = OutputOptions(max_size=max_size, file_format=file_format, quality=quality).applied(full)
+    image = output.applied(full)
     found, action = find_faces(full, detector, image.size), Action.REPLACE if replace else Action(cover)
     treatments = [
         Treatment(target=face, action=action, seed=int(rng.integers(SEEDS))) for face in found.faces

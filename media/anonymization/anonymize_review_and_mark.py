@@ -8,7 +8,7 @@ has it, and one that is made again gets only the earlier decisions that hide.
 """
 
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -43,9 +43,11 @@ from facechain.media.marks.manifest_parser import find_store
 from facechain.media.metadata.exif import has_position
 from facechain.media.pixels.embedded_images import embedded_images
 from facechain.media.pixels.frames import decoding, open_checked
+from facechain.media.privacy.facts import Fact, Row, rows_of
+from facechain.media.privacy.image_hashes import hashes_of
 
 from .anonymization_json import AnonymizationMethod, ResultEntry
-from .anonymize_one_image import anonymize_image, face_in_box, find_faces, label_for
+from .anonymize_one_image import face_in_box, find_faces, label_for, replace_faces
 from .face_covers import Cover
 from .match_result_to_original import (
     has_recorded_pixels,
@@ -55,6 +57,7 @@ from .match_result_to_original import (
     shows_hidden,
 )
 from .painter import FacePainter, shipped_painter
+from .remember_photographs import photograph_rows
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
 from .strip_metadata import BareImage, read_bare
 
@@ -155,6 +158,8 @@ class FinishedPhotograph:
     """Whether another program has changed the earlier result, which stays as it is."""
     shows_hidden: bool = False
     """Whether that change has brought back a face or a box that was hidden."""
+    rows: tuple[Row, ...] = ()
+    """What `KnownImages` must learn about the photograph and its result. A worker computes this, which takes decoding both."""
 
 
 def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
@@ -171,6 +176,15 @@ def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPho
 
 def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
     """Anonymise a photograph or correct its earlier result as `finish_photograph` does, but do not sign it."""
+    done = _draw(job, anonymizer)
+    if done is None or not (done.entry.has_faces or done.entry.kept):
+        return done
+    result = done.data or (job.earlier and job.earlier[0])
+    is_anonymized = done.entry.has_faces and not done.is_changed
+    return replace(done, rows=tuple(photograph_rows(job.photograph, result if is_anonymized else None)))
+
+
+def _draw(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
     earlier, notes = job.earlier and job.earlier[0], tuple[str, ...]()
     if job.earlier is None:
         data, state, notes = _first_result(job.photograph, anonymizer)
@@ -246,6 +260,7 @@ def mark_photograph(
         data=marked.data,
         is_marked=True,
         notes=(*done.notes, *marked.notes, *((METADATA_SIGNED,) if done.is_changed else ())),
+        rows=(*done.rows, *rows_of(Fact.ANONYMIZED, hashes_of(marked.data))),
     )
 
 
@@ -296,16 +311,16 @@ def _other_options(entry: ResultEntry, state: ResultState | None, anonymizer: An
 
 
 def _first_result(photograph: bytes, anonymizer: Anonymizer) -> tuple[bytes, ResultState, tuple[str, ...]]:
-    done = anonymize_image(
+    done = replace_faces(
         photograph,
         anonymizer.detector,
+        anonymizer.output,
         steer=anonymizer.steer,
         painter=anonymizer.painter,
         stand_ins=anonymizer.stand_ins,
         cover=anonymizer.cover,
         replace=anonymizer.replace,
         keep_credit=anonymizer.keep_credit,
-        **asdict(anonymizer.output),
     )
     areas = areas_of(done)
     entry = ResultEntry(

@@ -21,6 +21,9 @@ from PIL import Image
 from facechain.consensus.base.short_repr import short_repr
 from facechain.media.faces.alignment import Array
 from facechain.media.faces.crop_geometry_and_attributes import SIDE, scaled
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.privacy.image_hashes import ImageHashes
+from facechain.media.privacy.known_images import KnownImages
 from facechain.media.reencoding.edit_helpers import encoded
 from facechain.system.errors import ConfigError
 from facechain.system.files.atomic_write import Durability, write_file
@@ -70,7 +73,7 @@ def release_k_anonymous(
     """Write one synthetic face for each group of k to 2k - 1 similar people, and a table of the groups' sizes.
 
     Args:
-        images: aligned face crops, as 8-bit RGB with the shape (N, 64, 64, 3).
+        images: aligned face crops, as 8-bit RGB with the shape (N, 64, 64, 3). They are remembered as real faces.
         people: the name of the person in each image.
         out: a new or empty folder.
         k: the minimum number of different people in a group.
@@ -86,6 +89,9 @@ def release_k_anonymous(
     folder, painter, rng = Path(out), painter or shipped_painter(), np.random.default_rng()
     _check_arguments(images, people, k)
     check_empty(folder)
+    KnownImages().add(
+        row for image in images for row in ImageHashes.of_pixels(Pixels.from_array(image)).real_rows()
+    )
     names, person = np.unique(np.array(people, dtype=object), return_inverse=True)
     values = np.concatenate(
         [painter.describe(images[at : at + CHUNK]) for at in range(0, len(images), CHUNK)]

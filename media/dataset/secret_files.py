@@ -23,7 +23,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import seed_commitment
 from facechain.media.files.file_origin import SAMPLES_FILE, SAMPLES_HEIGHT, SHEET, is_sheet, png_size
 from facechain.media.files.file_origin import START_BYTES as START_BYTES  # noqa: PLC0414 - part of this check
-from facechain.media.privacy.image_index import APPLICATION_ID
+from facechain.media.privacy.known_images import FORMER_SCHEMA, SCHEMA
 
 from .seed_text import seed_of_text
 
@@ -54,9 +54,10 @@ _FORMATS: Final = (
     (rb"facechain-(?:training-images|real-faces)-\d+\n", "the list of a run's training images"),
     (rb"facechain-weak-for-people-\d+\n", "a private run's note on its training data"),
     (
-        rb"SQLite format 3\0.{52}" + APPLICATION_ID,
-        "a data directory's index, which reveals who was in a training set",
+        rb"SQLite format 3\0.{52}(?:%b|%b)" % (SCHEMA.application_id, FORMER_SCHEMA.application_id),
+        "a data directory's memory of images, which reveals who was in a training set",
     ),
+    (rb"SQLite format 3\0.{52}FCBI", "the index of an outbox, which lists the images of private batches"),
     (
         rb"\x93NUMPY.{,200}" + "facechain-portrait-labels-".encode("utf-32-le"),
         "a table of the names and labels of real faces",

@@ -30,16 +30,9 @@ from facechain.media.files.file_origin import (
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, VerdictSearch
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.files.result_folder import ResultFolder
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import (
-    Fact,
-    ImageIndex,
-    Known,
-    Row,
-    copy_rows,
-    rows_of,
-    unfiltered_rows,
-)
+from facechain.media.privacy.facts import Fact, Row, copy_rows, rows_of, unfiltered_rows
+from facechain.media.privacy.image_hashes import ImageHashes, hashes_of
+from facechain.media.privacy.known_images import Known, KnownImages, NotRecordedError
 from facechain.media.privacy.rules import Facts, Finding, Findings, in_verdict, merged, refusals, with_known
 from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
@@ -114,7 +107,7 @@ def mark_files(
         on_left_out: called for each folder or archive in which files were skipped.
         disclose: pass `["crops"]` to mark real faces, such as crops or training images, and `["unfiltered"]` to mark faces
             of your own generator that were not reliably compared with its training data.
-        data_dir: the data directory whose index knows those images, and remembers the copies. The default is that
+        data_dir: the data directory that knows those images, and remembers the copies. The default is that
             of the commands.
 
     Raises:
@@ -126,9 +119,11 @@ def mark_files(
     with open_images(
         paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=on_left_out
     ) as images:
-        index = ImageIndex.usual() if data_dir is None else ImageIndex(Path(data_dir).expanduser())
+        index = KnownImages(data_dir)
         originals = _examine(images, index)
         _refuse(originals, read_disclosures(disclose))
+        if any(original.needs_record for original in originals):
+            index.check_writable()
         if any(original.is_real for original in originals):
             make_private_folder(Path(out))
         output = _MarkedFolder(out, marker, index, watermark=watermark)
@@ -138,7 +133,7 @@ def mark_files(
             try:
                 files.append(output.write(original))
             except Exception as error:
-                if not callable(getattr(error, "diagnostics", None)):
+                if isinstance(error, NotRecordedError) or not callable(getattr(error, "diagnostics", None)):
                     raise
                 failed.append(FailedFile(source=original.image.name, error=error))
         output.sync()
@@ -153,12 +148,17 @@ class _Original:
     origin: FileOrigin
     verdict: GeneratorVerdict
     label: OriginLabel | None
-    hashes: list[bytes]
+    hashes: ImageHashes
     known: Known
 
     @property
     def is_real(self) -> bool:
         return bool(self.origin.real_faces) or self.label is OriginLabel.REAL_FACES or self.known.is_real
+
+    @property
+    def needs_record(self) -> bool:
+        """Whether the copy must be remembered as a real or unfiltered face."""
+        return any(fact != Fact.SAME_AS for _, fact, _ in self.rows_for(b""))
 
     def findings(self) -> Findings:
         is_crop, name = self.label is OriginLabel.REAL_FACES, self.image.name
@@ -167,11 +167,14 @@ class _Original:
             Finding.UNFILTERED: [name] if self.label is OriginLabel.UNFILTERED else [],
         }
         of_folder = {} if self.known.is_filtered else in_verdict(self.verdict, str(self.image.given))
-        return merged(with_known(of_file, [(name, self.known)]), of_folder)
+        # A file or a folder that says that it is anonymised fails with an error of its own.
+        says_so = self.origin.anonymized or (self.label is not None and self.label.is_anonymized)
+        known = replace(self.known, is_anonymized=False) if says_so else self.known
+        return merged(with_known(of_file, [(name, known)]), of_folder)
 
     def rows_for(self, copy: bytes) -> Iterator[Row]:
         """Yield the rows with which the copy that has this pixel hash inherits all that is known."""
-        yield from copy_rows((original, copy) for original in self.hashes[:1])
+        yield from copy_rows((original, copy) for original in self.hashes.keys[:1])
         yield from rows_of(Fact.REAL, [copy] if self.is_real else ())
         lacking = (*self.known.unfiltered_data, *self.verdict.unfiltered_data)
         if self.label is OriginLabel.UNFILTERED and not (lacking or self.known.is_filtered):
@@ -179,11 +182,11 @@ class _Original:
         yield from unfiltered_rows([copy], replace(self.verdict, unfiltered_data=lacking))
 
 
-def _examine(images: Sequence[FoundImage], index: ImageIndex) -> list[_Original]:
-    labels, hashes = dict[int, OriginLabel | None](), [list[bytes]() for _ in images]
+def _examine(images: Sequence[FoundImage], index: KnownImages) -> list[_Original]:
+    labels, hashes = dict[int, OriginLabel | None](), [ImageHashes(())] * len(images)
     for at, image in enumerate(images):
         with suppress(ReportedError):  # marking reports a file that cannot be read
-            labels[at], hashes[at] = read_origin_label(data := image.read()), hashes_of(data)
+            labels[at], hashes[at] = read_origin_label(data := image.read()), ImageHashes.of_file(data)
     known, described = (
         index.look_up(hashes),
         zip(images, origin_of_each(images), _verdicts_on(images), strict=True),
@@ -220,7 +223,7 @@ def _refuse(originals: Sequence[_Original], disclosed: frozenset[Disclosure]) ->
 class _MarkedFolder(ResultFolder):
     """Writes the marked copies of one `mark_files` call into the output folder."""
 
-    def __init__(self, path: Path | str, marker: Marker, index: ImageIndex, *, watermark: bool) -> None:
+    def __init__(self, path: Path | str, marker: Marker, index: KnownImages, *, watermark: bool) -> None:
         super().__init__(path)
         self._marker, self._index = marker, index
         self._has_watermarks = watermark

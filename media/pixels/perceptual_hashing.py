@@ -11,6 +11,7 @@ Source: ``docs/protocol.md``, section "Perceptual hash".
 """
 
 import math
+from collections.abc import Iterator
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
@@ -57,6 +58,10 @@ MATCH_FALSE_RATE_BOUND = 3 / MATCH_PAIRS_MEASURED
 No false match was observed, so the bound is 3 divided by the number of pairs tested (the "rule of three").
 """
 
+DETAIL_LEVELS = 2
+DETAILED_SHARE_MIN = 0.25
+"""An image is nearly blank unless this share of its cells stand out by more than `DETAIL_LEVELS` of 255."""
+
 LUMA_WEIGHTS = (299, 587, 114)
 """The ITU-R BT.601 luma weights of red, green and blue, in thousandths."""
 
@@ -78,18 +83,38 @@ def perceptual_hash(pixels: Pixels) -> bytes:
 
 def perceptual_hashes(images: NDArray[np.uint8]) -> list[bytes]:
     """Return the 32-byte perceptual hash of each image in a uint8 array of shape (n, height, width, 3)."""
-    count = max(1, IMAGES_AT_ONCE * GRID**2 // max(GRID**2, images.shape[1] * images.shape[2]))
-    groups = (images[start : start + count] for start in range(0, len(images), count))
-    return [phash for group in groups for phash in _hash_group(group)]
+    return [phash for cells in _cells_in_groups(images) for phash in _hash_cells(cells)]
 
 
-def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
+def detailed_hashes(images: NDArray[np.uint8]) -> list[bytes]:
+    """Do what `perceptual_hashes` does, but give no bytes for a blank or nearly blank image.
+
+    The hash ignores contrast, so unrelated images with only a spot, a frame or a gradient can have the same one.
+    """
     import numpy as np
 
-    cells = _cells(images)
+    hashes = []
+    for cells in _cells_in_groups(images):
+        # The hash does not see what whole rows or columns have in common.
+        detail = cells - cells.mean(axis=1, keepdims=True)
+        detail -= detail.mean(axis=2, keepdims=True)
+        shares = (np.abs(detail) > DETAIL_LEVELS * CELL_SCALE).mean(axis=(1, 2))
+        for phash, share in zip(_hash_cells(cells), shares, strict=True):
+            hashes.append(phash if share >= DETAILED_SHARE_MIN and is_distinctive(phash) else b"")
+    return hashes
+
+
+def _cells_in_groups(images: NDArray[np.uint8]) -> Iterator[NDArray[np.int32]]:
+    count = max(1, IMAGES_AT_ONCE * GRID**2 // max(GRID**2, images.shape[1] * images.shape[2]))
+    return (_cells(images[start : start + count]) for start in range(0, len(images), count))
+
+
+def _hash_cells(cells: NDArray[np.int32]) -> list[bytes]:
+    import numpy as np
+
     cells -= cells.sum(axis=(1, 2), keepdims=True, dtype=np.int32) // (GRID * GRID)
     spectrum = cosines() @ (cells.astype(np.float64) @ cosines().T)
-    low = spectrum.reshape(len(images), BLOCK * BLOCK)
+    low = spectrum.reshape(len(cells), BLOCK * BLOCK)
     middle = np.sort(low, axis=1)[:, BLOCK * BLOCK // 2 - 1 : BLOCK * BLOCK // 2 + 1].sum(axis=1)
     return [row.tobytes() for row in np.packbits(2 * low > middle[:, None], axis=1)]
 

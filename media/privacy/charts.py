@@ -4,17 +4,8 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from facechain.consensus.base.hashing import sha256
-from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-
-from .image_index import Fact, Row
-
-
-def hashes_of(data: bytes) -> list[bytes]:
-    """Return the pixel hash and the file hash of an image, or only the latter if it cannot be decoded."""
-    with suppress(ImageRejected):
-        return [pixel_hash(decode_image(data)), sha256(data)]
-    return [sha256(data)]
+from .facts import Fact, Row
+from .image_hashes import hashes_of
 
 
 def chart_rows(chart: Path, shown: Collection[bytes]) -> Iterator[Row]:

@@ -15,7 +15,7 @@ from facechain.media.disclosure import LEAVE_OUT, Disclosure, Options, Refusal
 from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.files.image_finder import join_names
 
-from .image_index import Known
+from .known_images import Known
 
 
 class Reach(Enum):
@@ -55,8 +55,8 @@ class Finding(StrEnum):
         "leave out the images of real people")
     REAL_FACES = auto(), Reach.ALL, Refusal(
         Disclosure.CROPS,
-        "these images show real people, as facechain knows from cropping, training or a comparison: {names}",
-        "leave out the images of real people")
+        "these images show real people, as facechain knows from cropping, anonymising, training or a comparison: "
+        "{names}", "leave out the images of real people. If a file is synthetic, name it to `facechain forget`")
     UNCHECKED = auto(), Reach.ALL, Refusal(
         Disclosure.CROPS, "{names} is gone, and its images were never checked for real faces",
         "restore it, or submit the images from where they are now")
@@ -121,6 +121,9 @@ class Finding(StrEnum):
     WITHHELD = auto(), Reach.NOT_PRIVATE, Refusal(
         Disclosure.WITHHELD, "these images would become more public: {names}",
         "leave those images out")
+    ANONYMIZED = auto(), Reach.NOT_PRIVATE, Refusal(
+        Disclosure.WITHHELD, "these are anonymised photographs, whose hashes could lead to their originals: {names}",
+        "leave those images out", "--private")
     WITHHELD_VERSION = auto(), Reach.NOT_PRIVATE, Refusal(
         Disclosure.WITHHELD, "{names}, which makes it more public",
         "keep it as private as the earlier version", "--private")
@@ -188,16 +191,17 @@ def in_verdict(verdict: GeneratorVerdict, source: str, *, publishes_model: bool 
 
 
 def with_known(found: Findings, known: Iterable[tuple[str, Known]]) -> Findings:
-    """Add what the index knows about images, by their names, to what their files and folders say.
+    """Add what is known about images, by their names, to what their files and folders say.
 
     A filter that an image has passed since clears its label. Where a file or a record already names the cause, the
-    index need not repeat it.
+    memory need not repeat it.
     """
     known = list(known)
     remembered: Findings = {
         Finding.SHEET: [name for name, image in known if image.is_sheet],
         Finding.REAL_FACES: [name for name, image in known if image.is_real and not found.get(Finding.CROPS)],
         Finding.UNFILTERED: [name for name, image in known if image.unfiltered_data],
+        Finding.ANONYMIZED: [name for name, image in known if image.is_anonymized],
     }
     filtered = {name for name, image in known if image.is_filtered}
     labelled = [name for name in found.get(Finding.UNFILTERED, ()) if name not in filtered]

@@ -18,6 +18,7 @@ from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.media.files.image_finder import join_names
 from facechain.media.marks.signatures.certificate_files import CertificateFiles
+from facechain.media.privacy.known_images import KnownImages, check_file
 from facechain.node.base.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from facechain.node.keys.keystore import SUFFIX, Keystore
 from facechain.node.repair_advice import add_peer_command, command_in, copy_from_backup, damaged_key
@@ -35,6 +36,7 @@ from facechain.node.settings.signing_certificates import (
 from facechain.node.settings.value_types import Endpoint
 from facechain.node.store.instance_lock import LOCK_NAME
 from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.system.files.database import DatabaseError
 from facechain.system.files.permissions import how_to_close
 from facechain.system.install_advice import (
     installed_onnx_runtimes,
@@ -89,6 +91,17 @@ def examine_user_files(config: NodeConfig) -> Iterator[DoctorFinding]:
         if config.genesis_file.exists():
             yield _genesis(config)
         yield from _certificates(config)
+
+
+def examine_known_images(data_dir: Path) -> Iterator[DoctorFinding]:
+    """Check that the files which remember real faces can be read, since no submission works otherwise."""
+    for file in KnownImages(data_dir).files():
+        try:
+            check_file(file)
+        except DatabaseError as error:
+            yield problem("known images", error.message, advice_of(error) or "")
+        except OSError as error:
+            yield problem("known images", str(error), f"make {file.path} readable for this user")
 
 
 def examine_opencv() -> Iterator[DoctorFinding]:

@@ -1,4 +1,4 @@
-"""Measures what the image index costs: remembering training faces, a batch, and a large outbox.
+"""Measures what the known images and the outbox's index cost: remembering training faces, a batch, and a large outbox.
 
 python tests/bench/bench_index.py FACES.zip [EARLIER_BATCHES]
 """
@@ -23,7 +23,8 @@ from facechain.consensus.image_records import Records
 from facechain.gan.real_faces import remembered_faces
 from facechain.gan.real_faces.datasets import open_dataset, remember_real
 from facechain.gan.real_faces.remembered_faces import RealFaces
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
+from facechain.media.privacy.facts import Fact, rows_of
+from facechain.media.privacy.known_images import KnownImages
 
 BATCH_IMAGES = 10_000
 ROUNDS = 3
@@ -45,7 +46,8 @@ def elapsed(data, root):
     plain, remembering = [], []
     for number in range(ROUNDS):
         plain.append(seconds(partial(read, None), time.perf_counter))
-        remembering.append(seconds(partial(read, ImageIndex(root / str(number))), time.perf_counter))
+        os.environ["XDG_DATA_HOME"] = str(root / f"home-{number}")
+        remembering.append(seconds(partial(read, KnownImages(root / str(number))), time.perf_counter))
     share = min(remembering) / min(plain) - 1
     print(f"elapsed: {min(plain):.1f} s, or {min(remembering):.1f} s with remembering, share {share:.1%}")
 
@@ -64,8 +66,8 @@ def training(data, index):
 
         return call
 
-    RealFaces.take_image, RealFaces.keys = timed(RealFaces.take_image, here), timed(RealFaces.keys, here)
-    remembered_faces._hash_of = timed(remembered_faces._hash_of, beside)
+    RealFaces.take_image, RealFaces.hashes = timed(RealFaces.take_image, here), timed(RealFaces.hashes, here)
+    remembered_faces._hash_images = timed(remembered_faces._hash_images, beside)
     start = time.process_time()
     faces = open_dataset(data, resolution=32, as_real=True)
     hashing = sum(here) + sum(beside)
@@ -105,7 +107,8 @@ def outbox_of(root, earlier):
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
         elapsed(Path(sys.argv[1]), Path(scratch))
-        training(Path(sys.argv[1]), images := ImageIndex(Path(scratch)))
+        os.environ["XDG_DATA_HOME"] = str(Path(scratch, "home"))
+        training(Path(sys.argv[1]), images := KnownImages(Path(scratch)))
         hashes = [os.urandom(32) for _ in range(BATCH_IMAGES)]
         print(
             f"a batch: {seconds(lambda: images.add(rows_of(Fact.GENERATED, hashes))) / BATCH_IMAGES * 1e6:.0f} us an image"

@@ -51,7 +51,7 @@ def sizes(producer, miner, validator):
         "blocks": height,
         "producer": allocated(producer),
         "outbox": allocated(producer / "outbox"),
-        "image_index": (producer / "image-index.sqlite").stat().st_blocks * 512,
+        "image_index": sum(file.stat().st_blocks * 512 for file in producer.glob("*.sqlite")),
         "miner": allocated(miner.data_dir),
         "validator": allocated(validator.data_dir),
         "store_in_use": read_stats(validator.data_dir / "store").used_bytes,

@@ -4,10 +4,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from facechain.client.submitting.outbox.batch_index import BatchIndex
+from facechain.client.submitting.outbox.batch_index import BatchFact, BatchIndex
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.media.dataset.local_names import neutral_names
-from facechain.media.privacy.image_index import Fact
 
 if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Outbox
@@ -29,7 +28,7 @@ def with_public_names[StageT: AnyStage](
         earlier = (
             name
             for on, kind, name, details in map(
-                parse_json, BatchIndex(outbox).values([stage.artifact], Fact.STAGE)
+                parse_json, BatchIndex(outbox).values([stage.artifact], BatchFact.STAGE)
             )
             if (network is None or network.hex() == on)
             and kind == stage.stage_type.label

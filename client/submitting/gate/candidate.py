@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
+from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
 from facechain.client.base.listing_responses import ImageStatus
 from facechain.client.base.low_level_client import NodeApi
@@ -17,7 +18,7 @@ from facechain.client.submitting.checks.erased_pixels import (
     find_erased,
     unconfirmed_erasures,
 )
-from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
+from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of, is_generated
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
 from facechain.consensus.image_records import Records
@@ -27,7 +28,7 @@ from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
 from facechain.media.disclosure import Disclosure
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
-from facechain.media.privacy.image_index import Known
+from facechain.media.privacy.known_images import Known
 from facechain.media.privacy.rules import Finding
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import ExplainedError
@@ -54,6 +55,8 @@ class Candidate:
     """The batch's description, if the images are a batch of this data directory."""
     records: Records = field(default_factory=lambda: Records(b""))
     """The records of that batch."""
+    fingerprints: Sequence[bytes] = ()
+    """The perceptual hash of each of `images`, unless `content` has it."""
     _statuses: Sequence[ImageStatus] | None = field(default=None, init=False)
     _waiting: dict[bytes, ErasedFile] = field(default_factory=dict, init=False)
     _erasures: ErasedImages | None = field(default=None, init=False)
@@ -73,11 +76,12 @@ class Candidate:
         """
         own = [] if data_dir is None or Outbox.of(data_dir).root == outbox.root else [Outbox.of(data_dir)]
         if isinstance(batch, BatchFolder):
-            records, content = batch.records, batch.content
+            records, content, fingerprints = batch.records, batch.content, batch.phashes
             describe = lambda at: batch.describe(batch.names[at])  # noqa: E731
         else:
             records, listed, content = batch.records(), batch.file_list(), PrivateContent()
             describe = lambda at: f"image {at + 1} of {draft.source}"  # noqa: E731
+            fingerprints = batch.phashes()
             if draft.folder is not None:
                 attached = {file.digest for file in FileList.of(listed).attachments()} if listed else set()
                 content = search_files(draft.folder, set(records.file_hashes()), attached)
@@ -97,6 +101,7 @@ class Candidate:
             content=content,
             draft=draft,
             records=records,
+            fingerprints=fingerprints,
         )
 
     @cached_property
@@ -114,8 +119,24 @@ class Candidate:
 
     @cached_property
     def known(self) -> dict[int, Known]:
-        """What the index says about the images, by the positions that `name_of` takes."""
-        return self.indexes[-1].look_up(self._with_attached)
+        """What is known about the images, by the positions that `name_of` takes."""
+        images = ((keys, self._fingerprint(at)) for at, keys in enumerate(self._with_attached))
+        known = self.indexes[-1].look_up(images)
+        # An anonymised photograph may be attached, since that registers no hash of it.
+        attached = {at: image for at, image in known.items() if at >= len(self.images)}
+        return known | {at: replace(image, is_anonymized=False) for at, image in attached.items()}
+
+    def _fingerprint(self, at: int) -> bytes:
+        """Return an image's perceptual hash, or no bytes if it is for the release filter to judge."""
+        if at < len(self.images) and self._is_generated:
+            return b""
+        if at < len(self.fingerprints):
+            return self.fingerprints[at]
+        return self.content.fingerprints.get(self._with_attached[at][1], b"")
+
+    @cached_property
+    def _is_generated(self) -> bool:
+        return self.draft is not None and is_generated(self.draft)
 
     @cached_property
     def shown(self) -> list[tuple[int, bytes]]:
@@ -169,7 +190,8 @@ class Candidate:
         if self._statuses is None:
             # In this order, an erasure that is mined between the two requests is still seen.
             self._waiting = await unconfirmed_erasures(client, self.outboxes[0])
-            self._statuses = await client.find([digest for _, digest in self.shown])
+            shown = await in_thread(lambda: self.shown)
+            self._statuses = await client.find([digest for _, digest in shown])
         return self._statuses
 
     async def erasures(self) -> ErasedImages:
@@ -178,12 +200,13 @@ class Candidate:
         if client is None or not (self.publication is Publication.PUBLISHED or is_encrypted):
             return ErasedImages()
         if self._erasures is None:
+            found = await self.statuses(client)
             is_produced = self.draft is not None and bool(generation_of(self.draft))
             self._erasures = await find_erased(
                 client,
                 self.author,
                 None if is_encrypted else [self._with_attached[at][1] for at, _ in self.shown],
-                found=await self.statuses(client),
+                found=found,
                 waiting=self._waiting,
                 describe=lambda at: self.name_of(self.shown[at][0]),
                 was_withheld=is_produced and Disclosure.WITHHELD in self.disclose,

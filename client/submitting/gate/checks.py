@@ -133,7 +133,7 @@ async def check_planned(
     """
     found, details, indexes = dict(facts.found), dict(facts.details), [BatchIndex(outbox)]
     if private_generator is not None:
-        found |= merged(in_private_generators(indexes, [private_generator], "this batch"))
+        found |= merged(await in_thread(in_private_generators, indexes, [private_generator], "this batch"))
     if seed_commitment is not None:
         with suppress(ClientError):  # the gate asks again
             if what := await seed_finding(client, indexes, seed_commitment, is_typed=not is_seed_random):
@@ -151,7 +151,7 @@ async def check_planned(
 
 
 def _local_facts(batch: Candidate) -> Facts:
-    """Return what the files, their folders and the index say, without asking a node."""
+    """Return what the files, their folders and the memory say, without asking a node."""
     draft, known = batch.draft, ((batch.name_of(at), image) for at, image in batch.known.items())
     found = {**with_known(batch.content.found, known), **in_generator(batch)}
     details: dict[str, Refusal] = {}

@@ -15,7 +15,7 @@ from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.batch_reader import read_produced_file
 from facechain.client.batch.parallel_hashing import IMAGES_MAX
-from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of, in_hex
+from facechain.client.submitting.outbox.batch_index import BatchFact, BatchIndex, generation_of, in_hex
 from facechain.client.submitting.outbox.seed_uses import (
     is_generated_selection,
     is_seed_judged_by_gate,
@@ -33,7 +33,6 @@ from facechain.media.dataset.seed_store import SeedStore, SeedUse, private_batch
 from facechain.media.dataset.seed_text import seed_of_text
 from facechain.media.dataset.selections import selected_from
 from facechain.media.files.file_origin import RANDOM_SEED_FIELD
-from facechain.media.privacy.image_index import Fact
 from facechain.media.privacy.rules import Facts, Finding
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import FileRejected
@@ -60,7 +59,7 @@ async def seed_finding(
     """Return why others could know a seed, if they could. The node gets only its commitment."""
     if is_typed:
         return Finding.TYPED_SEED
-    if await in_thread(any, (index.values([commitment], Fact.PUBLIC_SEED) for index in indexes)):
+    if await in_thread(any, (index.values([commitment], BatchFact.PUBLIC_SEED) for index in indexes)):
         return Finding.PUBLIC_SEED
     uses = [] if client is None else await uses_at_node(client, commitment)
     return Finding.PUBLIC_SEED if any(use.public for use in uses) else None

@@ -14,7 +14,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.dataset.layout import MANIFEST_FILE, files_in_manifest
 from facechain.media.disclosure import Refusal
-from facechain.media.privacy.image_index import Fact, unfiltered_rows
+from facechain.media.privacy.facts import Fact, unfiltered_rows
 from facechain.media.privacy.rules import Finding, Findings, in_verdict, merged
 from facechain.system.command_lines import join_words
 from facechain.system.errors import ExplainedError
@@ -43,7 +43,7 @@ def in_generator(batch: Candidate) -> Findings:
 def in_private_generators(indexes: Sequence[BatchIndex], weights: Collection[bytes], source: str) -> Findings:
     """Return what speaks against publishing the private generators with these hashes, together with `source`."""
     gaps = [os.fsdecode(name) for index in indexes if weights for name in index.values(weights, Fact.GAPS)]
-    is_weak = any(index.images.find(weights, Fact.WEAK_FOR_PEOPLE) for index in indexes)
+    is_weak = any(index.rows(weights, Fact.WEAK_FOR_PEOPLE) for index in indexes if weights)
     return {Finding.EARLIER_GAPS: gaps, Finding.WEAK_FOR_PEOPLE: [source] if is_weak else []}
 
 
@@ -60,7 +60,7 @@ def _of_private_run(batch: Candidate, draft: Draft) -> Iterator[tuple[str, str]]
 def _remember_unfiltered(batch: Candidate) -> None:
     """Learn the images of a folder from another machine or an older release, before its author picks some out."""
     if batch.own_verdict.may_be_copies and batch.draft is not None and (folder := batch.draft.folder):
-        with suppress(ExplainedError, ClientError, OSError):
+        with suppress(ExplainedError, ClientError, OSError):  # a dry run needs no writable data directory
             listed = files_in_manifest(read_produced_file(folder, MANIFEST_FILE, MANIFEST_BYTES_MAX))
             images = [pixels for pixels, file in batch.images if file in listed]
             batch.indexes[-1].images.add(unfiltered_rows(images, batch.own_verdict))

@@ -1,4 +1,4 @@
-"""Keeps the outbox in the data directory's index, so that a submission need not read all earlier ones.
+"""Keeps an index of the outbox, so that a submission need not read all earlier ones.
 
 The index says which batches have an image, a manifest or an id, and their folders say the rest. It also keeps the few
 facts that every batch of a generator or a seed would repeat. Two tables track what has been indexed:
@@ -7,13 +7,17 @@ facts that every batch of a generator or a seed would repeat. Two tables track w
               writes, is listed again.
     batches   the place of each batch, with the key and sequence number of its first part. An unfinished one also has
               a stamp, and is read again when that changes.
+
+The file is only a cache. If it is damaged, or of another release, it is built again. What must outlast a batch's folder
+also goes to `KnownImages`.
 """
 
 import json
 import os
 import sqlite3
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from enum import IntEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -27,19 +31,11 @@ from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.layout import CLUSTERING_FOLDER, FACE_CHARTS
 from facechain.media.files.generator_file import GENERATOR_BYTES_MIN
-from facechain.media.privacy.image_index import (
-    Fact,
-    ImageIndex,
-    ImageIndexError,
-    Known,
-    Row,
-    Rows,
-    insert,
-    rows_of,
-    select,
-)
+from facechain.media.privacy.facts import FACTS_TABLE, Fact, Row, Rows, combined, insert, rows_of, select
+from facechain.media.privacy.known_images import Image, Known, KnownImages
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import FileRejected
+from facechain.system.files.database import Database, DatabaseError, Schema
 
 from .archive import FOLDER as ARCHIVE
 from .store import Draft, Outbox, OutboxBatch, shared_outbox
@@ -50,24 +46,56 @@ if TYPE_CHECKING:
 SHOWN_MAX: Final = 640
 """The most faces on a chart. As many images stand in for those of a chart that `produce` has not remembered."""
 _UNREADABLE: Final = (CheckFailedError, DecodeError, FileRejected, OSError, KeyError, TypeError, ValueError)
+_SCHEMA: Final = Schema(
+    application_id=b"FCBI",
+    version=1,
+    tables=FACTS_TABLE
+    + """
+CREATE TABLE folders (folder TEXT PRIMARY KEY, stamp TEXT) WITHOUT ROWID;
+CREATE TABLE batches (
+    folder TEXT, entry TEXT, name BLOB, changed_ns INTEGER, stamp TEXT, signer BLOB, sequence INTEGER,
+    PRIMARY KEY (folder, entry)
+) WITHOUT ROWID;
+CREATE INDEX batches_by_name ON batches (name);
+CREATE INDEX batches_by_time ON batches (folder, changed_ns);
+CREATE INDEX batches_by_signer ON batches (signer, sequence);
+CREATE INDEX unfinished_batches ON batches (stamp) WHERE stamp IS NOT NULL;
+""",
+)
+
+
+class BatchFact(IntEnum):
+    """What a row of the index says about its key. The table also has `Fact.GAPS` and `Fact.PUBLIC_GENERATOR`."""
+
+    LISTED = 9
+    """The key stands for the images of a batch, which need not be read again."""
+    IN_BATCH = 13
+    """The key is a pixel hash, a manifest's hash, an id or a private seed's commitment of the batch in the value."""
+    PUBLIC_SEED = 16
+    """The key is the commitment of a seed that was published on the network in the value."""
+    STAGE = 17
+    """The key is the artifact of a signed stage, and the value says under which name it was registered."""
 
 
 class IndexDamagedError(CheckFailedError):
-    """The data directory's index cannot be read, so no batch can be checked."""
+    """The memory of known images cannot be read, so no batch can be checked."""
 
 
 class BatchIndex:
     """Finds batches among all those of a data directory: waiting, archived, and those of marking clients."""
 
     def __init__(self, outbox: Outbox) -> None:
-        self.images = ImageIndex(outbox.data_dir)
+        self.images = KnownImages(outbox.data_dir)
         self._root, self._data_dir = shared_outbox(outbox.root), outbox.data_dir
+        self._file = Database(DataDir(root=outbox.data_dir).batch_index, _SCHEMA)
 
     def with_any(self, keys: Collection[bytes]) -> list[tuple[OutboxBatch, Draft]]:
-        """Return the readable batches that have one of these keys of `Fact.IN_BATCH`, oldest first."""
+        """Return the readable batches that have one of these keys of `BatchFact.IN_BATCH`, oldest first."""
 
         def places(database: sqlite3.Connection) -> list[tuple[int, str, str]]:
-            names = {name for rows in select(database, keys, [Fact.IN_BATCH]).values() for _, name in rows}
+            names = {
+                name for rows in _select(database, keys, BatchFact.IN_BATCH).values() for _, name in rows
+            }
             query = "SELECT changed_ns, folder, entry FROM batches WHERE name = ?"
             return sorted(place for name in names for place in database.execute(query, (name,)))
 
@@ -77,15 +105,17 @@ class BatchIndex:
                 found.append((batch := OutboxBatch(self._data_dir / folder / entry), batch.draft()))
         return found
 
-    def rows(self, keys: Collection[bytes], fact: Fact) -> Rows:
-        return self._read(lambda database: select(database, keys, [fact]))
+    def rows(self, keys: Collection[bytes], fact: BatchFact | Fact) -> Rows:
+        found = self._read(lambda database: _select(database, keys, fact))
+        with _as_client_error():
+            return combined([found, self.images.find(keys, fact)]) if isinstance(fact, Fact) else found
 
-    def values(self, keys: Collection[bytes], fact: Fact) -> list[bytes]:
+    def values(self, keys: Collection[bytes], fact: BatchFact | Fact) -> list[bytes]:
         """Return the values of a fact about any of these keys."""
         return [value for rows in self.rows(keys, fact).values() for _, value in rows]
 
-    def look_up(self, images: Sequence[Collection[bytes]]) -> dict[int, Known]:
-        """Do what `ImageIndex.look_up` does, with the batches that are not indexed yet."""
+    def look_up(self, images: Iterable[Image]) -> dict[int, Known]:
+        """Do what `KnownImages.look_up` does, with the batches that are not indexed yet."""
         self._read(lambda _: None)
         with _as_client_error():
             return self.images.look_up(images)
@@ -107,7 +137,7 @@ class BatchIndex:
         """Index the batch that `save` adds to the outbox, so that its folder need not be listed again."""
         groups = self._root / "groups"
         before, batch, after = _stamp(groups), save(), _stamp(groups)
-        with suppress(OSError, ImageIndexError), self.images.opened() as database:  # a reader catches up
+        with suppress(OSError, DatabaseError), self._file.writing() as database:  # a reader catches up
             self._index(database, batch)
             if after[0] <= before[0] + 1:  # no other batch has appeared meanwhile
                 change = (str(after), self._place(groups), str(before))
@@ -116,7 +146,7 @@ class BatchIndex:
 
     def refresh(self, batch: OutboxBatch) -> None:
         """Index what a delivery has changed about a batch. Even a finished one may have been signed again."""
-        with suppress(OSError, ImageIndexError), self.images.opened() as database:
+        with suppress(OSError, DatabaseError), self._file.writing() as database:
             self._index(database, batch)
 
     def _where(self, condition: str, *values: object) -> list[OutboxBatch]:
@@ -124,17 +154,42 @@ class BatchIndex:
         places = self._read(lambda database: database.execute(query, values).fetchall())
         return [OutboxBatch(self._data_dir / folder / entry) for folder, entry in places]
 
-    def _read[T](self, query: Callable[[sqlite3.Connection], T], *, in_memory: bool = False) -> T:
+    def _read[T](self, query: Callable[[sqlite3.Connection], T]) -> T:
         """Catch up with the outbox, and run a query. A directory that is missing or cannot be written stays as it is."""
-        in_memory = in_memory or not (os.path.isdir(self._root) or os.path.exists(self.images.path))  # noqa: PTH110, PTH112 - they never raise
-        try:
-            with _as_client_error(), self.images.opened(in_memory=in_memory) as database:
+
+        def ask(opened: AbstractContextManager[sqlite3.Connection]) -> T:
+            with opened as database:
                 self._catch_up(database)
                 return query(database)
+
+        try:
+            if os.path.isdir(self._root):  # noqa: PTH112 - it never raises
+                with suppress(DatabaseError):
+                    return ask(self._file.writing())
+                self._file.delete()
+                return ask(self._file.writing())
+        except TimeoutError:
+            raise
         except OSError:
-            if in_memory:
-                raise
-        return self._read(query, in_memory=True)
+            with suppress(DatabaseError, OSError):
+                return ask(self._scratch(over_file=True))
+        return ask(self._scratch(over_file=False))
+
+    @contextmanager
+    def _scratch(self, *, over_file: bool) -> Iterator[sqlite3.Connection]:
+        """Yield a temporary index. With `over_file`, it gets only the rows that the stored one lacks."""
+        with (
+            self._file.locked(to_write=False) if over_file else nullcontext(),
+            closing(sqlite3.connect("", uri=True)) as database,
+        ):
+            _SCHEMA.create(database)
+            if over_file:
+                database.execute("ATTACH ? AS stored", (self._file.uri("ro"),))
+                if database.execute("PRAGMA stored.user_version").fetchone() != (_SCHEMA.version,):
+                    raise DatabaseError(f"{self._file.path} was written by another release")
+                database.execute("INSERT INTO folders SELECT * FROM stored.folders")
+                database.execute("INSERT INTO batches SELECT * FROM stored.batches")
+            yield database
 
     def _catch_up(self, database: sqlite3.Connection) -> None:
         stamps = dict(database.execute("SELECT * FROM folders"))
@@ -174,11 +229,11 @@ class BatchIndex:
             return
         name = sha256(os.fsencode(batch.path.name.rpartition("-")[2]))[:8]
         changed_ns, stamp, rows = _stamp(batch.path)[1], _batch_stamp(batch.path), list[Row]()
-        signer, sequence, is_finished = None, None, False
+        signer, sequence, is_finished, is_remembered = None, None, False, True
         with suppress(*_UNREADABLE):
             draft = batch.draft()
             with suppress(*_UNREADABLE):
-                rows += _image_rows(database, batch, draft, name)
+                is_remembered = self._index_images(database, batch, draft, name)
             with suppress(*_UNREADABLE):
                 if (statement := _first_statement(batch)) is not None:
                     signer, sequence = (draft.network or b"") + statement.author, statement.sequence
@@ -186,24 +241,62 @@ class BatchIndex:
             rows += _signed_rows(batch, draft, name) if batch.is_signed else ()
             is_finished = batch.batch_id() is not None and batch.damage(with_statements=False) is None
         insert(database, rows)
+        if not (self.images.add(row for row in rows if isinstance(row[1], Fact)) and is_remembered):
+            stamp, is_finished = "", False  # so that the next reader tries again
         values = (*place, name, changed_ns, None if is_finished else stamp, signer, sequence)
         database.execute("INSERT OR REPLACE INTO batches VALUES (?, ?, ?, ?, ?, ?, ?)", values)
 
+    def _index_images(
+        self, database: sqlite3.Connection, batch: OutboxBatch, draft: Draft, name: bytes
+    ) -> bool:
+        """Add a batch's images, unless the index has them. Return False if `KnownImages` could not take its part."""
+        listed = sha256(name + str((batch.path / "records.bin").stat().st_size).encode())
+        if _select(database, [listed], BatchFact.LISTED):
+            return True
+        images = list(batch.records().pixel_hashes())
+        insert(database, rows_of(BatchFact.IN_BATCH, images, name))
+        generated = rows_of(Fact.GENERATED, images if is_generated(draft) else ())
+        if is_remembered := self.images.add(generated, self._chart_rows(draft, images)):
+            insert(database, rows_of(BatchFact.LISTED, [listed]))
+        return is_remembered
+
+    def _chart_rows(self, draft: Draft, images: Sequence[bytes]) -> Iterator[Row]:
+        """Yield the rows for those charts of a withheld batch that `produce` has not remembered."""
+        if draft.publication is Publication.PUBLISHED or draft.folder is None:
+            return
+        from facechain.media.privacy.charts import chart_rows
+
+        for chart in (draft.folder / CLUSTERING_FOLDER / file for file in FACE_CHARTS):
+            with suppress(OSError), _as_client_error():
+                if not self.images.find([sha256(chart.read_bytes())], Fact.SAME_AS):
+                    yield from chart_rows(chart, images[:: -(-len(images) // SHOWN_MAX)])
+
     def _place(self, folder: Path) -> str:
         return folder.relative_to(self._data_dir).as_posix()
+
+
+def _select(database: sqlite3.Connection, keys: Collection[bytes], fact: BatchFact | Fact) -> Rows:
+    """Return the rows of the index, and those of the stored one if this is a temporary one."""
+    names = [name for _, name, _ in database.execute("PRAGMA database_list") if name != "temp"]
+    return combined(select(database, keys, [fact], f"{name}.facts") for name in names)
 
 
 @contextmanager
 def _as_client_error() -> Iterator[None]:
     try:
         yield
-    except ImageIndexError as error:
+    except DatabaseError as error:
         raise IndexDamagedError(error.message, advice=advice_of(error)) from error
 
 
 def generation_of(draft: Draft) -> dict[str, str]:
     """Return the details of a batch's generation stage, or none if it has no such stage."""
     return next((dict(item.details) for item in draft.stages if item.stage_type is StageType.GENERATION), {})
+
+
+def is_generated(draft: Draft) -> bool:
+    """Return whether facechain generated a batch's images."""
+    return bool(draft.micro_batch) and "checkpoint_sha256" in generation_of(draft)
 
 
 def weights_of(draft: Draft) -> set[bytes]:
@@ -249,31 +342,11 @@ def _first_statement(batch: OutboxBatch) -> Statement | None:
     return None
 
 
-def _image_rows(database: sqlite3.Connection, batch: OutboxBatch, draft: Draft, name: bytes) -> list[Row]:
-    """Return the rows for a batch's images and charts, unless the index has them."""
-    listed = sha256(name + str((batch.path / "records.bin").stat().st_size).encode())
-    if select(database, [listed], [Fact.ADDED]):
-        return []
-    images = list(batch.records().pixel_hashes())
-    rows = [(listed, Fact.ADDED, b""), *rows_of(Fact.IN_BATCH, images, name)]
-    if draft.micro_batch and "checkpoint_sha256" in generation_of(draft):
-        rows += rows_of(Fact.GENERATED, images)
-    if draft.publication is not Publication.PUBLISHED and draft.folder is not None:
-        from facechain.media.privacy.charts import chart_rows
-
-        for chart in filter(
-            os.path.isfile, (draft.folder / CLUSTERING_FOLDER / file for file in FACE_CHARTS)
-        ):
-            if not select(database, [sha256(chart.read_bytes())], [Fact.SAME_AS]):
-                rows += chart_rows(chart, images[:: -(-len(images) // SHOWN_MAX)])
-    return rows
-
-
 def _draft_rows(draft: Draft, name: bytes) -> Iterator[Row]:
-    yield draft.manifest_hash, Fact.IN_BATCH, name
+    yield draft.manifest_hash, BatchFact.IN_BATCH, name
     generation = generation_of(draft)
     if draft.publication is not Publication.PUBLISHED and "checkpoint_sha256" in generation:
-        yield from rows_of(Fact.IN_BATCH, _commitments(draft), name)
+        yield from rows_of(BatchFact.IN_BATCH, _commitments(draft), name)
     if has_gaps(draft):
         yield from rows_of(Fact.GAPS, weights_of(draft), os.fsencode(draft.source))
 
@@ -291,7 +364,7 @@ def _signed_rows(batch: OutboxBatch, draft: Draft, name: bytes) -> Iterator[Row]
                 stage.name,
                 sorted(dict(stage.details)),
             ]
-            yield stage.artifact, Fact.STAGE, json.dumps(named).encode()
+            yield stage.artifact, BatchFact.STAGE, json.dumps(named).encode()
     if draft.published_model is not None:
         yield from rows_of(Fact.PUBLIC_GENERATOR, weights_of(draft))
     attached = FileList.of(listed).attachments() if (listed := batch.file_list()) else ()
@@ -299,6 +372,6 @@ def _signed_rows(batch: OutboxBatch, draft: Draft, name: bytes) -> Iterator[Row]
         Fact.PUBLIC_GENERATOR, (file.digest for file in attached if file.size_bytes >= GENERATOR_BYTES_MIN)
     )
     ids = [batch.batch_id(), *(batch.receipt() or {}).get("batches", ())]
-    yield from rows_of(Fact.IN_BATCH, (key for text in ids for key in in_hex(text)), name)
+    yield from rows_of(BatchFact.IN_BATCH, (key for text in ids for key in in_hex(text)), name)
     if draft.seed and ids[0] and draft.publication is Publication.PUBLISHED:
-        yield from rows_of(Fact.PUBLIC_SEED, _commitments(draft), draft.network or b"")
+        yield from rows_of(BatchFact.PUBLIC_SEED, _commitments(draft), draft.network or b"")

@@ -19,10 +19,9 @@ from facechain.media.dataset.secret_files import OwnSecrets
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
 from facechain.media.dataset.selections import selected_from
 from facechain.media.disclosure import Disclosure
-from facechain.media.privacy.image_index import Fact
 from facechain.system.errors import ExplainedError
 
-from .batch_index import BatchIndex, generation_of
+from .batch_index import BatchFact, BatchIndex, generation_of
 from .store import Draft, Outbox
 
 if TYPE_CHECKING:
@@ -58,7 +57,7 @@ def is_seed_judged_by_gate(draft: Draft) -> bool:
 def uses_in_outbox(outbox: Outbox, commitment: bytes, network: bytes | None = None) -> list[SeedUse]:
     """Return a public use of a seed if it has reached a node of `network`, or of any. Otherwise return its private ones."""
     index, found = BatchIndex(outbox), []
-    if any(network in {None, other} for other in index.values([commitment], Fact.PUBLIC_SEED)):
+    if any(network in {None, other} for other in index.values([commitment], BatchFact.PUBLIC_SEED)):
         return [SeedUse.of({}, 0, public=True)]
     for batch, draft in index.with_any([commitment]):
         with suppress(CheckFailedError, OSError):
@@ -73,10 +72,10 @@ def own_secrets(data_dir: DataDir) -> OwnSecrets:
     def has_private(seeds: Iterable[bytes]) -> bool:
         commitments = list(map(seed_commitment, seeds))
         private = {
-            *index.rows(commitments, Fact.IN_BATCH),
+            *index.rows(commitments, BatchFact.IN_BATCH),
             *(each for each in commitments if each.hex() in kept),
         }
-        return bool(private and private - index.rows(private, Fact.PUBLIC_SEED).keys())
+        return bool(private and private - index.rows(private, BatchFact.PUBLIC_SEED).keys())
 
     tokens = (moved_token(data_dir), moved_token(data_dir, as_admin=True))
     return OwnSecrets(data_dir.root, has_private, filter(None, tokens))

@@ -20,6 +20,8 @@ from facechain.gan.real_faces.decode_image import Pixels
 from facechain.gan.real_faces.ingest_statistics import COPY, NO_CLASS, UNDECIDED, IngestStatistics
 from facechain.gan.real_faces.list_files import File, list_files, one_file
 from facechain.gan.real_faces.reading_rules import LATEST_RULES, ReadingRules
+from facechain.gan.real_faces.remembered_faces import RealFaces, remember_faces
+from facechain.media.privacy.known_images import KnownImages
 
 from .classes import CLASS_NUMBERS
 from .csv_faces import TABLE_SUFFIX, read_faces
@@ -118,6 +120,7 @@ def open_faces(
     need_labels: bool = True,
     progress: Callable[[int], object] = lambda _: None,
     rules: ReadingRules = LATEST_RULES,
+    memory: KnownImages | None = None,
 ) -> LabelledFaces:
     """Decode a data set into grey images of one size, with their labels.
 
@@ -129,13 +132,14 @@ def open_faces(
         need_labels: if True, an image without a class is an error. If False, labels are not read.
         progress: called with the number of images decoded so far.
         rules: how files and tables are read. For the data of an existing training run, pass that run's rules.
+        memory: remembers the images as real faces.
 
     Raises:
         DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
     """
     if not path.exists():
         raise DatasetError(f"data set not found: {path}", advice="specify a folder or a zip archive")
-    census = IngestStatistics()
+    census, real = IngestStatistics(), None if memory is None else RealFaces(path)
     intake = ImageLoader(
         resolution=resolution,
         census=census,
@@ -143,6 +147,7 @@ def open_faces(
         rules=rules,
         finish=to_grey,
         progress=progress,
+        real=real,
     )
     labels = LabelResolver(census, rules)
     rows: dict[int, ExpressionLabel] = {}
@@ -158,6 +163,8 @@ def open_faces(
             advice=f"put {FER_TABLES[0]} in the same folder as the votes, and specify that folder",
         )
     images = intake.frames(path)
+    if memory is not None and real is not None:
+        remember_faces(memory, *real.hashes())
     image_labels = _labels_of(intake, labels, rows) if need_labels else [_NO_LABEL] * len(images)
     if any(label.is_numbered for label in image_labels):
         census.remarks.append(NUMBERED_CLASSES)

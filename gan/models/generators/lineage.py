@@ -18,7 +18,8 @@ from facechain.gan.real_faces.training_files import WEAK_FILE, remember_run
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict, has_unknown_start
-from facechain.media.privacy.image_index import Fact, ImageIndex, Row
+from facechain.media.privacy.facts import Fact, Row
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.errors import ExplainedError
 
 from .generation import AnyGenerator
@@ -106,7 +107,7 @@ def is_weak_for_people(loaded: AnyGenerator) -> bool:
     return (run_folder(loaded.path) / WEAK_FILE).exists()
 
 
-def remember_generator(loaded: AnyGenerator, index: ImageIndex) -> None:
+def remember_generator(loaded: AnyGenerator, index: KnownImages) -> None:
     """Add to an index what the runs behind a generator know, in case they trained without it."""
     run = run_folder(loaded.path)
     if not _is_users_own(loaded) or recorded_rules(run) is None:

@@ -22,9 +22,9 @@ from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdi
 from facechain.media.files.nested_archives import open_container
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
-from facechain.media.pixels.pixel_hashing import pixel_hash
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
+from facechain.media.privacy.facts import Fact, rows_of, unfiltered_rows
+from facechain.media.privacy.image_hashes import ImageHashes, hashes_of
+from facechain.media.privacy.known_images import KnownImages
 
 from .clustering import Clustering, ClusteringOptions, cluster_features, feature_rows
 from .face_attributes import FaceFeatures
@@ -68,14 +68,14 @@ class StoredImages:
             advance(1)
         return np.concatenate(rows)
 
-    def remember_charts(self, folder: Path, shown: Iterable[int], index: ImageIndex) -> None:
+    def remember_charts(self, folder: Path, shown: Iterable[int], index: KnownImages) -> None:
         """Give the charts in `folder` what is known about the images with the numbers `shown`.
 
         If those are real faces, the charts also say so themselves.
         """
         hashes, labels = [], set[OriginLabel | None]()
         if self.path.suffix == ARRAY_SUFFIX:
-            hashes = [[pixel_hash(DecodedImage.from_array(self.faces.images[number]))] for number in shown]
+            hashes = [ImageHashes.of_pixels(DecodedImage.from_array(self.faces.images[at])) for at in shown]
             origin = origin_of_paths([self.path])
         else:
             with open_container(self.path) as source:
@@ -84,7 +84,7 @@ class StoredImages:
             for data in (
                 file.read() for file in list_files(self.path, IngestStatistics()) if file.name in names
             ):
-                hashes.append(hashes_of(data))
+                hashes.append(ImageHashes.of_file(data))
                 labels.add(read_origin_label(data))
         known, verdict = index.look_up(hashes).values(), self.verdict() or GeneratorVerdict()
         is_real = (
@@ -99,7 +99,7 @@ class StoredImages:
         charts = [folder / name for name in FACE_CHARTS if (folder / name).exists()]
         own = [hashes_of(chart.read_bytes())[0] for chart in charts]
         index.add(
-            *(rows_of(Fact.SHOWS, own, image[0]) for image in hashes),
+            *(rows_of(Fact.SHOWS, own, image.keys[0]) for image in hashes),
             rows_of(Fact.SHEET, own if is_real else ()),
             unfiltered_rows(own, verdict),
         )

@@ -33,7 +33,7 @@ from facechain.system.workers.worker_calls import map_in_threads
 if TYPE_CHECKING:
     from facechain.consensus.image_records import Record
     from facechain.gan.real_faces.datasets import Pixels
-    from facechain.media.privacy.image_index import ImageIndex
+    from facechain.media.privacy.known_images import KnownImages
 
     from .original import Original
 
@@ -51,7 +51,7 @@ def write_charts(
     original: Original,
     records: Sequence[Record],
     folder: Path,
-    index: ImageIndex,
+    index: KnownImages,
     on_done: Callable[[int], object],
 ) -> dict[str, object]:
     """Write the subfolder `clustering` of the selection in `folder`, and return the quality of its clusters."""

@@ -31,7 +31,7 @@ from facechain.media.dataset.selections import AUTHOR_DETAIL, FROM_DETAIL, MANIF
 from facechain.media.dataset.table import write_metadata
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.media.files.image_finder import join_names
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.files.bounded_read import read_file
 from facechain.system.files.synced import close_to_others
 
@@ -115,7 +115,7 @@ def select(
     if not chosen:
         raise ConfigError(f"none of the {len(original.records):,} images of {original.path} would be left")
     places = [place for place, record in enumerate(original.records) if record.generator_index in chosen]
-    index = ImageIndex.usual() if data_dir is None else ImageIndex(Path(data_dir).expanduser())
+    index = KnownImages(data_dir)
     with building_folder(out) as folder:
         if original.facts.has_real_faces or not original.facts.public:
             close_to_others(folder)
@@ -135,7 +135,7 @@ def _several[Item: Named](items: Item | Iterable[Item]) -> Iterable[Item]:
 
 
 def _write(
-    original: Original, places: Sequence[int], folder: Path, index: ImageIndex, on_progress: Progress
+    original: Original, places: Sequence[int], folder: Path, index: KnownImages, on_progress: Progress
 ) -> str | None:
     """Fill `folder` with the images at these positions of the original, and return their terms of use."""
     records = [original.records[place] for place in places]

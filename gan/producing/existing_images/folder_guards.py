@@ -27,8 +27,8 @@ from facechain.media.files.file_origin import (
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel, read_origin_label
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import ImageIndex, Known
+from facechain.media.privacy.image_hashes import ImageHashes
+from facechain.media.privacy.known_images import Known, KnownImages
 from facechain.media.privacy.rules import Finding, Findings, with_known
 from facechain.system.errors import ExplainedError
 
@@ -58,25 +58,32 @@ class ExaminedImage(NamedTuple):
     """What an image's own file says about it."""
 
     name: str
-    hashes: Sequence[bytes]
+    hashes: ImageHashes
     label: OriginLabel | None
 
     @classmethod
     def of(cls, name: str, file: File) -> ExaminedImage:
         with suppress(ExplainedError, OSError):  # decoding reports a file that cannot be read
             data = file.read()
-            return cls(name, hashes_of(data), None if has_only_pixels(data) else read_origin_label(data))
-        return cls(name, [b""], None)
+            return cls(
+                name, ImageHashes.of_file(data), None if has_only_pixels(data) else read_origin_label(data)
+            )
+        return cls(name, ImageHashes([b""]), None)
 
 
 def judge_images(
-    images: Sequence[ExaminedImage], crop_folders: Sequence[str], verdict: GeneratorVerdict, index: ImageIndex
+    images: Sequence[ExaminedImage],
+    crop_folders: Sequence[str],
+    verdict: GeneratorVerdict,
+    index: KnownImages,
 ) -> tuple[Findings, GeneratorVerdict]:
     """Add what the labels and the index say to what the records do. Return the real faces, and the verdict.
 
     Unfiltered faces are not among the findings, because the new batch may filter them.
     """
     known = index.look_up([image.hashes for image in images])
+    if anonymized := [images[at].name for at, image in known.items() if image.is_anonymized]:
+        raise _anonymized(f"{anonymized[0]} is an anonymised photograph")
     crops = crop_folders or [image.name for image in images if image.label is OriginLabel.REAL_FACES]
     found = with_known({Finding.CROPS: crops}, ((images[at].name, known[at]) for at in known))
     lacking = set(verdict.unfiltered_data).union(*(image.unfiltered_data for image in known.values()))

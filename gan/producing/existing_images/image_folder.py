@@ -44,7 +44,7 @@ from facechain.media.dataset.table import CLUSTER
 from facechain.media.files.file_origin import has_guessable_seed
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch
 from facechain.media.pixels.open_image import to_rgb
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 from facechain.media.privacy.rules import Finding, Findings
 from facechain.system.errors import ExplainedError
 from facechain.system.files.file_names import ORIGIN_FILE
@@ -91,7 +91,7 @@ class ImageFolder:
 
 
 def open_image_folder(
-    path: Path, *, folders_are_people: bool | None = None, index: ImageIndex | None = None
+    path: Path, *, folders_are_people: bool | None = None, index: KnownImages | None = None
 ) -> ImageFolder:
     """List the images of a folder or zip archive, and read their labels and terms.
 
@@ -128,7 +128,7 @@ def open_image_folder(
         raise DatasetError(f"{path} contains no images", advice="specify a folder or a zip archive of faces")
     crop_folders = check_origin(path, on_disk, origins).real_faces
     found, verdict = judge_images(
-        examined, crop_folders, GeneratorVerdict.of_all(verdicts), index or ImageIndex.usual()
+        examined, crop_folders, GeneratorVerdict.of_all(verdicts), index or KnownImages()
     )
     columns = tables.columns(names)
     if BATCH_FILE in above:
@@ -143,7 +143,7 @@ def open_image_folder(
         width=size[1],
         height=size[0],
         statistics=statistics,
-        pixel_hashes=tuple(image.hashes[0] for image in examined),
+        pixel_hashes=tuple(image.hashes.keys[0] for image in examined),
         found=found,
         verdict=verdict,
         terms=combined_terms([*terms, *_terms_behind_links(path, on_disk)]),

@@ -29,7 +29,7 @@ from facechain.gan.real_faces.thumbnails import THUMBNAIL_SIDE
 from facechain.gan.real_faces.training_files import Coverage, count_trained_on, coverage_of, holds_all_of
 from facechain.media.faces.detection import yunet
 from facechain.media.files.generator_verdict import UNKNOWN_DATA
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 
 from .combined_filter import CombinedFilter
 from .near_copy_filter import NearCopyFilter
@@ -128,7 +128,7 @@ class ReferenceFaces:
     """Whether the faces were found through the generator's run, and not named by the user."""
     private_run: Path | None = field(default=None, compare=False)
     """The folder of a run with differential privacy, whose training images must not be among the faces."""
-    index: ImageIndex | None = field(default=None, compare=False)
+    index: KnownImages | None = field(default=None, compare=False)
     """The index that is to remember the faces as real. A worker on another machine has none."""
 
     def open_filter(

@@ -13,6 +13,7 @@ import re
 import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
@@ -32,18 +33,19 @@ from facechain.gan.real_faces.ingest_statistics import IngestStatistics
 from facechain.gan.real_faces.list_files import File, list_files
 from facechain.gan.real_faces.person_folders import check_folders_are_people
 from facechain.gan.real_faces.reading_rules import LATEST_RULES
-from facechain.gan.real_faces.remembered_faces import says_generated
 from facechain.media.anonymization.anonymization_json import SHEET_FILE
 from facechain.media.anonymization.anonymize_folder import RefusedFile
 from facechain.media.anonymization.strip_metadata import read_bare
 from facechain.media.errors import TargetExistsError
 from facechain.media.faces.detection import FaceSearch
 from facechain.media.files.image_finder import FoundImage, join_names
+from facechain.media.marks.generated_files import says_generated
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.limits import ImageRejected
 from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
-from facechain.media.pixels.pixel_hashing import pixel_hash
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
+from facechain.media.privacy.facts import Fact, Row
+from facechain.media.privacy.image_hashes import ImageHashes
+from facechain.media.privacy.known_images import KnownImages, NotRecordedError
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 from facechain.system.files.synced import make_folders
@@ -107,9 +109,10 @@ def crop_photographs(
     labelled = {
         name: "" if is_guess else who for name, who in zip(listed.names, listed.identities, strict=True)
     }
-    folder, failed, is_cropped = CropFolder(out, options), [], {}
+    folder, failed, is_cropped, index = CropFolder(out, options), [], {}, KnownImages()
+    index.check_writable()
     with folder.opened():
-        record, index = CropSources.read(out), ImageIndex.usual()
+        record = CropSources.read(out)
         record.sources = [
             *(each for each in record.sources if each != str(photos.resolve())),
             str(photos.resolve()),
@@ -121,6 +124,8 @@ def crop_photographs(
                 on_progress("crop", min(number, len(listed)), len(listed))
                 try:
                     is_cropped[file.path] = cropper.take(file)
+                except NotRecordedError:
+                    raise
                 except (ExplainedError, ImageRejected) as error:
                     failed.append(
                         RefusedFile(source=str(photos / file.path), error=error.with_traceback(None))
@@ -158,7 +163,7 @@ class _Cropper:
         detector: FaceSearch,
         options: CropOptions,
         record: CropSources,
-        index: ImageIndex,
+        index: KnownImages,
     ) -> None:
         self._folder, self._detector, self._options = folder, detector, options
         self._record, self._index = record, index
@@ -177,8 +182,25 @@ class _Cropper:
         is_new = earlier is None or earlier.sha256 != digest
         if is_new:
             is_new = self._update(file.path, read_bare(data).rgb, digest, is_real=not says_generated(data))
+        if not is_new:
+            self._remember_finished(self._folder.entries[file.path], data)
         self.checked.add(file.path)
         return is_new
+
+    def _remember_finished(self, entry: PhotographEntry, data: bytes) -> None:
+        """Remember a photograph that an earlier run cropped, perhaps with another release or on another machine."""
+        if not (entry.crops or entry.dropped) or says_generated(data):
+            return
+
+        def rows() -> Iterator[Row]:
+            yield from _real_rows(read_bare(data).rgb, digest)
+            for name in (crop.name for crop in entry.crops):
+                for folder in (self._folder.path, self._folder.path / SET_ASIDE):
+                    with suppress(OSError):
+                        yield from ImageHashes.of_file((folder / name).read_bytes()).real_rows()
+
+        digest = bytes.fromhex(entry.sha256)
+        self._index.add_once(_cropped_key(digest), rows)
 
     def outdated(self) -> set[str]:
         """Return the photographs that were skipped as copies of a photograph which then turned out to have changed."""
@@ -234,10 +256,10 @@ class _Cropper:
         photograph_hash = hash_of(photograph) if faces.crops else ""
         stem = f"{GROUP if faces.is_group else SINGLE}/{_ODD_CHARACTERS.sub('_', unicodedata.normalize('NFC', path))}"
         crops, originals = list(kept), []
-        if faces.crops and is_real:
-            images = (photograph, *(crop.pixels for crop in faces.crops))
-            keys = [bytes.fromhex(digest), *(pixel_hash(DecodedImage.from_array(image)) for image in images)]
-            self._index.add(rows_of(Fact.REAL, keys))
+        if is_real and (faces.crops or faces.dropped):
+            file = bytes.fromhex(digest)
+            of_crops = (_real_rows(crop.pixels) for crop in faces.crops)
+            self._index.add(_real_rows(photograph, file), *of_crops, [(_cropped_key(file), Fact.ADDED, b"")])
         for number, crop in enumerate(faces.crops, 1):
             fingerprint = Fingerprint.of(photograph, photograph_hash, crop.placement)
             if (original := self._known.find(photograph, fingerprint)) is not None:
@@ -291,6 +313,15 @@ class _Cropper:
         elif not self._folder.create(image, data):
             self._folder.read_existing(image, lambda existing: existing in {data, bare})
         return image.output_name
+
+
+def _real_rows(image: Pixels, *file_hash: bytes) -> Iterator[Row]:
+    return ImageHashes.of_pixels(DecodedImage.from_array(image), *file_hash).real_rows()
+
+
+def _cropped_key(file_hash: bytes) -> bytes:
+    """Return the key that says that a photograph and its crops are remembered."""
+    return hashlib.sha256(b"cropped" + file_hash).digest()
 
 
 def _indexed(crops: Iterable[StoredCrop]) -> KnownFaces:

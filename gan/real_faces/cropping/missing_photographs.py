@@ -27,7 +27,8 @@ from facechain.gan.real_faces.list_files import list_files
 from facechain.gan.real_faces.reading_rules import LATEST_RULES
 from facechain.media.files.file_origin import CROPS_FILE, origin_of_paths
 from facechain.media.files.image_finder import join_names
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of
+from facechain.media.privacy.facts import Fact, rows_of
+from facechain.media.privacy.known_images import KnownImages
 from facechain.system.command_lines import join_words
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
@@ -118,13 +119,13 @@ class CropSources:
         gone = {name for entry in crops.values() for name in entry["own"]} - backed
         return sorted(name for name in gone if (folder / name).exists())
 
-    def settle(self, folder: Path, answer: Answer | None, index: ImageIndex) -> list[str]:
+    def settle(self, folder: Path, answer: Answer | None, index: KnownImages) -> list[str]:
         """Apply an answer to the crops whose photographs are gone, save the record, and return those that still need one."""
         orphans = self.orphans(folder) or []
         self.kept = orphans if answer is Answer.KEEP else sorted(set(self.kept).intersection(orphans))
         waiting = sorted(set(orphans).difference(self.kept))
         cleared = _hashes(folder, set(self.missing).difference(waiting))
-        index.forget(Fact.ORPHANED, cleared.values())
+        index.remove(Fact.ORPHANED, cleared.values())
         index.add(
             rows_of(
                 Fact.ORPHANED, _hashes(folder, waiting).values(), os.fsencode(self.command(folder.resolve()))
@@ -144,7 +145,7 @@ def _hashes(folder: Path, names: Collection[str]) -> Mapping[str, bytes]:
     return {name: sha256((folder / name).read_bytes()) for name in names if (folder / name).is_file()}
 
 
-def check_consent(faces: FaceSet, path: Path, index: ImageIndex) -> None:
+def check_consent(faces: FaceSet, path: Path, index: KnownImages) -> None:
     """Raise MissingPhotographsError if the data set at `path` has crops whose photographs are gone, or copies of them."""
     files = (path / name for name in {name.rpartition("/")[0]: name for name in faces.names}.values())
     for folder in map(Path, origin_of_paths(files).real_faces):
@@ -155,13 +156,12 @@ def check_consent(faces: FaceSet, path: Path, index: ImageIndex) -> None:
             used = [file for name in sorted(waiting) if (file := folder / name).exists()]
             if used := [file for file in used if file.resolve().is_relative_to(inside)]:
                 raise MissingPhotographsError.of(list(map(str, used)), record.command(folder))
-    with suppress(OSError):
-        found = index.find(faces.file_hashes.values(), Fact.ORPHANED)
-        if copies := [str(path / name) for name, digest in faces.file_hashes.items() if digest in found]:
-            raise MissingPhotographsError(
-                f"these are copies of crops whose photographs are gone: {join_names(copies)}",
-                advice=Step(
-                    "delete them. If the photographs have only moved, run ",
-                    Command(f"{os.fsdecode(next(iter(found.values()))[0][1])} {OPTION} {Answer.KEEP}"),
-                ),
-            )
+    found = index.find(faces.file_hashes.values(), Fact.ORPHANED)
+    if copies := [str(path / name) for name, digest in faces.file_hashes.items() if digest in found]:
+        raise MissingPhotographsError(
+            f"these are copies of crops whose photographs are gone: {join_names(copies)}",
+            advice=Step(
+                "delete them. If the photographs have only moved, run ",
+                Command(f"{os.fsdecode(next(iter(found.values()))[0][1])} {OPTION} {Answer.KEEP}"),
+            ),
+        )

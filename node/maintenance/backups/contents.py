@@ -37,11 +37,11 @@ from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.system.data_dir import DataDir
 from facechain.system.files.atomic_write import staged
 
-from .non_store_files import CONTENTS_NAME, ITEMS, SECRET_ITEMS, files_in
+from .non_store_files import CONTENTS_NAME, ITEMS, KNOWN_IMAGES, SECRET_ITEMS, files_in
 
 SAVED_NAMES: Final = ("genesis.json", *(item.saved_as or item.name for item in ITEMS))
 """The files and folders that a backup's list covers, besides the store's data file."""
-SECRET_NAMES: Final = tuple(item.name for item in SECRET_ITEMS)
+SECRET_NAMES: Final = (*(item.name for item in SECRET_ITEMS), KNOWN_IMAGES)
 """Those that it also covers in a backup with keys."""
 
 _DATA_FILE: Final = f"store/{DATA_NAME}"

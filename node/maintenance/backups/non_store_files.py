@@ -15,6 +15,7 @@ from typing import Final
 
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
+from facechain.media.privacy.known_images import KnownImages, saved_at
 from facechain.node.image_store.storage.attached_files import FOLDER as ATTACHED_FOLDER
 from facechain.node.image_store.storage.attached_files import has_hash
 from facechain.node.image_store.storage.combined_store import FETCHED
@@ -92,6 +93,9 @@ SECRET_ITEMS: Final = (
 )
 """What only a backup with keys includes."""
 
+KNOWN_IMAGES: Final = DataDir(root=Path()).known_images.name
+"""A backup with keys also includes this file, with all that the data directory and the default one know about images."""
+
 PRIVATE_FILE_MODE: Final = 0o600
 PASSES_MAX: Final = 5
 """Maximum number of times that a backup searches for folders that have moved.
@@ -120,6 +124,8 @@ _NOT_LISTED: Final = OF_THE_VOLUME | {
     "node.json",
     "ports.toml",
     CONTENTS_NAME,
+    *(f"{name}{end}" for name in ("batch-index", "known-images") for end in (".lock", ".hosts.lock")),
+    "batch-index.sqlite",
 }
 """Files and folders about which a backup does not warn that it skipped them.
 
@@ -148,7 +154,8 @@ def size_of_files(root: Path, *, with_keys: bool = False) -> int:
         for file in files_in(root / item.name):
             with suppress(FileNotFoundError):
                 total += file.stat().st_size
-    return total
+    known = KnownImages(root).files() if with_keys else ()
+    return total + sum(file.path.stat().st_size for file in known)
 
 
 def check_links(root: Path, *, with_keys: bool = False) -> list[str]:
@@ -187,7 +194,26 @@ def save_files(
             if not item.is_optional:
                 raise
             target.unlink(missing_ok=True)
+    if with_keys:
+        copied += _save_known_images(root, backup / KNOWN_IMAGES, reading)
     return tuple(copied)
+
+
+def _save_known_images(root: Path, copy: Path, reading: Access) -> list[Copied]:
+    with reading():
+        memory = KnownImages(root)
+    try:
+        memory.save(copy, reading)
+    except OSError:  # some mounts can write a file only from its start to its end
+        saved_at(copy).delete()
+        with temporary_folder() as scratch:
+            memory.save(scratch / copy.name, reading)
+            copy.touch(mode=PRIVATE_FILE_MODE)
+            shutil.copyfile(scratch / copy.name, copy)
+    if not copy.exists():
+        return []
+    sync_files([copy])
+    return [Copied(name=copy.name, files=1, size_bytes=copy.stat().st_size)]
 
 
 def save_secrets(root: Path, backup: Path, files: Collection[Path], *, reading: Access) -> tuple[Copied, ...]:
@@ -204,6 +230,8 @@ def files_left_out(root: Path, backup: Path, *, with_keys: bool = False) -> tupl
         if not item.is_optional or (backup / item.name).exists()
     }
     known |= {item.name for item in SECRET_ITEMS if (backup / item.name).exists()}
+    if with_keys:
+        known |= {KNOWN_IMAGES, DataDir(root=root).former_image_index.name}
     others = (path for path in root.iterdir() if path.name not in known and path.exists())
     others = (path for path in others if not path.samefile(backup))
     lists = (DataDir(root=root).bucket_index.name, f"{DataDir(root=root).upload_list.name}-")
@@ -240,7 +268,8 @@ def restore_files(
 ) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
     """Copy a backup's files into the data directory `root`.
 
-    Existing files are overwritten only if they are damaged, or are an older record of votes. The backup is
+    Existing files are overwritten only if they are damaged, or are an older record of votes, and what is known about
+    images is merged. The backup is
     read with the permissions that `reading` gives, and its files in `skip` are not copied. An item that is
     not merged is first copied to a temporary folder. `adapt` may change that copy before it is moved into
     `root`.
@@ -267,6 +296,12 @@ def restore_files(
                 copied.append(_copy(item, source, scratch / item.name, reading, skip=skip))
                 adapt(scratch / item.name)
                 (scratch / item.name).rename(target)
+    with reading():
+        saved = saved_at(backup / KNOWN_IMAGES)
+        size_bytes = saved.path.stat().st_size if saved.exists() and saved.path not in skip else 0
+    if with_keys and size_bytes:
+        KnownImages(root).merge(saved, reading)
+        copied.append(Copied(name=KNOWN_IMAGES, files=1, size_bytes=size_bytes))
     sync_folder(root)
     return tuple(copied), tuple(kept)
 

@@ -10,13 +10,14 @@ from pathlib import Path
 
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Step
+from facechain.media.privacy.known_images import KnownImages
 from facechain.node.keys.keystore import SUFFIX, inspect_key_file
 from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.repair_advice import Notice, command_in
 from facechain.node.wire.tls import CERTIFICATE_FILE
 from facechain.system.data_dir import KEY_FILE, DataDir
 
-from .non_store_files import SECRET_ITEMS, files_in, has_files
+from .non_store_files import KNOWN_IMAGES, SECRET_ITEMS, files_in, has_files
 
 
 def protected_files(layout: DataDir) -> frozenset[Path]:
@@ -43,6 +44,9 @@ def _secret_names(layout: DataDir) -> Iterator[str]:
         if has_files(layout.root / name):
             yield name
     yield from (path.relative_to(layout.root).as_posix() for path in files_in(layout.keys))
+    with suppress(OSError, ReportedError):  # `doctor` reports that, and this backup does not need the file
+        if KnownImages(layout.root).protects_people():
+            yield KNOWN_IMAGES
 
 
 def warn_of_backup(missing: Sequence[str]) -> list[str]:
@@ -66,6 +70,9 @@ def warn_of_restore(layout: DataDir, left_out: Iterable[str] | None) -> list[str
         return [
             Notice(found, "the node creates a new key when it starts; tell any peers that name the old one")
         ]
+    if set(missing) <= {NODE_KEY_FILE, KNOWN_IMAGES}:
+        advice_text = "so that real faces are refused here too, run `crop`, `anonymize` and `generate` again with your photographs and runs"
+        return [Notice(found, advice_text)]
     restore = command_in(layout.root, "key", "import", "NAME", "FILE")
     advice = Step(
         "restore a backup that was made with --with-keys, or import a copy of each key with ", restore

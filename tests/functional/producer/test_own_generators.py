@@ -20,6 +20,7 @@ from support.cluster_charts import skip_cluster_files
 from support.commands import joined
 from support.faces import made_faces, write_folder
 from support.folder_trees import image, read_tree, write_tree, zipped
+from support.known_images import face, known, saved_as, unmounted
 
 pytestmark = pytest.mark.usefixtures("image_node", "small_charts")
 pytest.importorskip("torch")
@@ -48,6 +49,11 @@ def said(tmp_path, monkeypatch, capsys):
         return text
 
     return command
+
+
+def move_to_another_machine(monkeypatch):
+    for variable in ("FACECHAIN_DATA_DIR", "XDG_DATA_HOME"):
+        monkeypatch.setenv(variable, str(Path("elsewhere", variable).absolute()))
 
 
 def record_few_faces(*, has_few_faces):
@@ -134,13 +140,62 @@ def saved_again(path):
 @pytest.mark.parametrize("run_lacks", [None, "real-faces.bin"])
 def test_a_run_that_trained_elsewhere_is_remembered_when_it_is_opened(said, monkeypatch, run_lacks):
     with monkeypatch.context() as cluster:
-        cluster.setenv("FACECHAIN_DATA_DIR", "/dev/null/unwritable")
+        move_to_another_machine(cluster)
         said(f"{TRAIN} --dp-epsilon 9")
     if run_lacks:
         Path("run/operator-only", run_lacks).unlink()
     said("submit --batch faces --key sam --dry-run")
     said(f"{PRODUCE} --out batch --no-submit")
     assert "and 20 more" in said("submit --batch faces --key sam --dry-run", 5)
+
+
+@pytest.mark.parametrize("run_lacks", [None, "real-faces.bin"])
+def test_generate_learns_all_hashes_of_a_run_s_faces_once_its_data_is_back(said, monkeypatch, run_lacks):
+    write_tree("photos", {f"{number}.png": face(number) for number in range(12)})
+    with monkeypatch.context() as cluster:
+        move_to_another_machine(cluster)
+        said(TRAIN.replace("faces", "photos").replace("0.5", "0"))
+    if run_lacks:
+        Path("run/operator-only", run_lacks).unlink()
+    Path("photos").rename("away")
+    said("generate --generator run --count 1 --out made")
+    assert known(face(1)).is_real
+    assert not known(saved_as(face(1))).is_real
+    Path("away").rename("photos")
+    said("generate --generator run --count 1 --out again")
+    assert known(saved_as(face(1))).is_real
+
+
+def test_unfiltered_faces_are_not_made_if_they_cannot_be_recorded(said, monkeypatch):
+    said(TRAIN)
+    for variable in ("FACECHAIN_DATA_DIR", "XDG_DATA_HOME"):
+        monkeypatch.setenv(variable, str(unmounted(Path(variable).absolute())))
+    for command in ("generate --generator run --count 1", f"{PRODUCE} --no-submit", TRAIN):
+        assert "cannot record" in said(f"{command} --out made", 5)
+        assert not list(Path("made").rglob("*.png"))
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "train --data photos --out new --preset tiny --images 8",
+        "evaluate --generator celeba-32 --data photos --count 10 --no-distances",
+        "privacy-report run --data photos --generated 8 --no-verifier",
+        "ablation --data photos --out new --preset tiny --images 8 --seeds 1",
+        "report run --faces photos --mining-blocks 0 --out report.html",
+        "produce --generator celeba-32 --reference photos --count 1 --no-submit --out batch",
+        "anonymize photos --aligned --k 2 --folders-are-people --out new",
+        "expression train --data photos --out new --preset tiny --images 64",
+        "expression evaluate --data photos",
+    ],
+    ids=lambda command: command.partition(" -")[0],
+)
+def test_every_command_that_is_given_real_faces_remembers_them_before_it_uses_them(said, command):
+    if " run " in command:
+        said(TRAIN)
+    write_tree("photos", {"train/happy/a.png": face(1)})  # too few for most of them
+    run(command.split())
+    assert known(saved_as(face(1))).is_real
 
 
 def test_unfiltered_files_and_sample_grids_are_known_on_another_machine(said, monkeypatch):
@@ -151,6 +206,8 @@ def test_unfiltered_files_and_sample_grids_are_known_on_another_machine(said, mo
         write_tree("picked", {"a.png": saved_again(file)})
         said("submit --batch picked --dry-run", 5)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(Path("other").absolute()))
+    said("submit --batch picked --dry-run", 5)
+    move_to_another_machine(monkeypatch)
     said("submit --batch picked --dry-run")
     for file in files:
         write_tree("picked", {"a.png": file.read_bytes()})
@@ -163,7 +220,7 @@ def test_generated_training_images_are_not_real(said, data_dir, is_remembered):
     if is_remembered:
         Path("made/manifest.json").unlink()
     else:
-        (data_dir / "image-index.sqlite").unlink()
+        (data_dir / "known-images.sqlite").unlink()
     said(TRAIN.replace("faces", "made").replace("0.5", "0"))
     write_tree("picked", {"a.png": saved_again("made/00000000.png")})
     said("submit --batch picked --dry-run")

@@ -24,7 +24,7 @@ from support.portrait_batches import checkpoint
 TRAIN = "train --data faces --preset tiny --images 32 --dp-epsilon 9 --dp-delta 0.001 --set privacy.noise_multiplier=1.5"
 EVALUATE = "evaluate --data faces --count 20 --no-distances"
 SIGNED = "--key sam --wait 1 --yes --disclose unfiltered,measurements"
-SECRET = ("run/secret/", "run/operator-only/", "faces/", "data/image-index.sqlite")
+SECRET = ("run/secret/", "run/operator-only/", "faces/", "data/known-images.sqlite")
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from facechain.gan.base.errors import BatchFolderError, ConfigError
 from facechain.gan.producing.folder import read_records
 from facechain.media.dataset.card import PORTRAITS_TERMS
 from facechain.media.dataset.table import read_metadata, write_metadata
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.image_hashes import hashes_of
+from facechain.media.privacy.known_images import KnownImages
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.chain import PRODUCER
 from support.cluster_charts import skip_charts
@@ -124,7 +124,7 @@ def test_counts_and_charts_describe_the_selection_and_clusters_keep_their_number
     table = Path("chosen/clustering/cluster-descriptions.csv").read_text().splitlines()[1:]
     assert [line.partition(",")[0] for line in table] == ["1", "2"]
     sheet = hashes_of(Path("chosen/clustering/cluster-medoids.png").read_bytes())
-    shown = {key for key in ImageIndex(data_dir).look_up([sheet])[0].related if key not in sheet}
+    shown = {key for key in KnownImages(data_dir).look_up([(sheet, b"")])[0].related if key not in sheet}
     assert shown
     assert shown <= {record.pixel_hash for record in kept}
     output(capsys, "cluster", "--images", "batch", "--from", "chosen", "--out", "compared")

@@ -24,8 +24,9 @@ from facechain.client.submitting.outbox.store import Outbox
 from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.marks.source_type_writer import TRAINED, with_source
-from facechain.media.privacy.charts import hashes_of
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
+from facechain.media.privacy.facts import Fact, rows_of, unfiltered_rows
+from facechain.media.privacy.image_hashes import hashes_of
+from facechain.media.privacy.known_images import KnownImages
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.system.data_dir import DataDir
@@ -100,12 +101,12 @@ def trained_on_generated():
 def unfiltered():
     """The data directory remembers an image whose label has been lost since."""
     verdict = GeneratorVerdict(unfiltered_data=("ab" * 32,))
-    ImageIndex.usual().add(unfiltered_rows(hashes_of(image(1, side=64))[:1], verdict))
+    KnownImages().add(unfiltered_rows(hashes_of(image(1, side=64))[:1], verdict))
     return image(1, side=64)
 
 
 def filtered_later():
-    ImageIndex.usual().add(rows_of(Fact.FILTERED, hashes_of(unfiltered())[:1]))
+    KnownImages().add(rows_of(Fact.FILTERED, hashes_of(unfiltered())[:1]))
     return image(1, side=64)
 
 

@@ -28,7 +28,8 @@ from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.review.decisions import encode_decisions
 from facechain.media.dataset.seed_store import SeedStore
 from facechain.media.faces.crop_geometry_and_attributes import MARGIN, SIDE
-from facechain.media.privacy.image_index import Fact, ImageIndex
+from facechain.media.privacy.facts import Fact
+from facechain.media.privacy.known_images import KnownImages
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.system.data_dir import DataDir
 from support.commands import failure
@@ -47,7 +48,7 @@ SECRETS = (
         "noise.key",
     ),
     *("anonymizer/train_state.pt", "decisions.json", "seeds/labels.secret"),
-    *("plain/operator-only/real-faces.bin", "image-index.sqlite"),
+    *("plain/operator-only/real-faces.bin", "known-images.sqlite"),
 )
 FACE = {"0.png": image(0)}
 RANDOM = bytes(range(128, 160))
@@ -83,7 +84,7 @@ def written(tmp_path_factory):
     )
     (root / "decisions.json").write_bytes(encode_decisions({}))
     SeedStore(folder=root / "seeds").label_secret()
-    ImageIndex(root).add([(RANDOM, Fact.REAL, b"")])
+    KnownImages(root).add([(RANDOM, Fact.REAL, b"")])
     return read_tree(root)
 
 

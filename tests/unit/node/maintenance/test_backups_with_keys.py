@@ -1,5 +1,7 @@
 """A backup with keys has all that a new server needs, and a restore overwrites no key."""
 
+import shutil
+
 import pytest
 
 from facechain.node.keys.keystore import Keystore
@@ -9,6 +11,7 @@ from facechain.node.settings.config import load_config
 from facechain.node.store.backup_marker import BackupMarker, BackupState, write_marker
 from facechain.system.data_dir import DataDir
 from support.commands import failure, output
+from support.known_images import face, known, remember, saved_as
 from support.stored_chain import fill_store
 
 SECRETS = (
@@ -49,6 +52,26 @@ def test_backup_with_keys_is_private_and_names_what_it_lacks(data, tmp_path, cap
     assert [path for path in (out, *out.rglob("*")) if path.stat().st_mode & 0o077] == []
     secret, elsewhere = done["warnings"]
     assert ("secret" in secret, "c2pa_trust" in elsewhere, done["left_out"]) == (True, True, ["passphrase"])
+
+
+def test_known_images_of_both_directories_are_saved_and_merged(data, tmp_path, monkeypatch, capsys):
+    data = DataDir(root=shutil.copytree(data.root, tmp_path / "data"))
+    remember(face(1), data_dir=data.root)
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "home"))
+    remember(face(2))
+    without_keys = back_up(data, tmp_path / "plain")
+    assert not (without_keys.out / "known-images.sqlite").exists()
+    assert any("known-images.sqlite" in warning for warning in without_keys.warnings)
+    done = back_up(data, tmp_path / "backup", with_keys=True)
+    assert list(done.left_out) == ["passphrase"]
+    assert (done.out / "known-images.sqlite").stat().st_mode & 0o077 == 0
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "new-home"))
+    remember(face(3), data_dir=tmp_path / "new")
+    new, _ = restore(capsys, done.out)
+    for folder in (new.root, None):
+        assert [known(saved_as(face(n)), folder).is_real for n in (1, 2, 3, 4)] == [True, True, True, False]
+    (done.out / "known-images.sqlite").write_bytes(b"damaged")
+    assert "known-images.sqlite" in failure(capsys, "db", "verify", "--data-dir", str(done.out))[1]
 
 
 def test_settings_move_also_if_the_data_directory_was_named_by_a_link(data, tmp_path, capsys):

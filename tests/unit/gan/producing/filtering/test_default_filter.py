@@ -24,7 +24,7 @@ from facechain.gan.producing.unfinished_run import stopped_description, stopped_
 from facechain.gan.real_faces.data_record import RECORD_FILE, plain_digest
 from facechain.gan.real_faces.training_files import LIST_FILE
 from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 from facechain.media.privacy.rules import refusals
 from support.faces import made_faces, write_folder
 
@@ -203,7 +203,7 @@ def test_a_run_that_is_resumed_remembers_where_its_data_is_now(runs):
 def test_a_run_learns_where_it_started_from_the_advised_command(runs):
     shutil.copytree(runs / "second", "old")
     Path("old", RECORD_FILE).unlink()
-    ImageIndex.usual().path.unlink(missing_ok=True)
+    KnownImages().path.unlink(missing_ok=True)
     with open_producer(BatchOptions(generator="old"), ProducerSettings(), Path("batch")) as producer:
         advice = refusals(planned_facts(producer, lambda *_: ""), ())[0].safer_step
     names = {"PARENT": runs / "first", "DATA": runs / "second-faces"}

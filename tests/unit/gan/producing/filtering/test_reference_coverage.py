@@ -17,7 +17,7 @@ from facechain.gan.real_faces.training_files import (
     write_real_faces,
     write_training_list,
 )
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 
 ALL, PART = "all of the training data", "a part of the training data"
 PIXELS = np.random.default_rng(0).integers(0, 256, (1_500, 8, 8, 3), np.uint8)
@@ -66,7 +66,7 @@ def test_short_or_missing_list_confirms_only_the_unchanged_data_set(tmp_path, tr
 
 @pytest.mark.parametrize("held_out", [(0, 3), (3, 0)])
 def test_without_a_run_the_reference_must_cover_every_run_on_that_data(tmp_path, held_out):
-    data, index = folder_of(tmp_path / "ours", range(4)), ImageIndex(tmp_path / "home")
+    data, index = folder_of(tmp_path / "ours", range(4)), KnownImages(tmp_path / "home")
     for at, number in enumerate(held_out):
         run = tmp_path / f"run-{at}"
         write_training_list(run, data.subset(np.arange(4) != number))

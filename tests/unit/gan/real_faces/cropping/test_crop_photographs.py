@@ -23,7 +23,7 @@ from facechain.gan.real_faces.cropping.missing_photographs import (
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.media.errors import TargetExistsError
 from facechain.media.faces.detection import Face, FaceSearch, Findings, yunet
-from facechain.media.privacy.image_index import ImageIndex
+from facechain.media.privacy.known_images import KnownImages
 from support.commands import output
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
 from support.sync_log import SyncLog
@@ -278,7 +278,7 @@ def test_a_deleted_crop_does_not_come_back_when_its_photograph_is_trimmed(photos
 
 
 def check_training(folder):
-    check_consent(open_dataset(folder, resolution=32), folder, ImageIndex.usual())
+    check_consent(open_dataset(folder, resolution=32), folder, KnownImages())
 
 
 @pytest.mark.parametrize("answer, left", [(Answer.SET_ASIDE, 1), (Answer.KEEP, 2)])

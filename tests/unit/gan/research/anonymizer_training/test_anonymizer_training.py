@@ -58,6 +58,7 @@ from facechain.media.faces.crop_geometry_and_attributes import (
 )
 from facechain.media.onnx_network import PAINTER_FILE, OnnxNetwork
 from support.commands import failure, output
+from support.known_images import known
 from support.photographs import YUNET, needs_yunet
 
 PEOPLE = 40
@@ -322,6 +323,7 @@ def test_too_few_people_are_refused(split, tmp_path):
     Image.fromarray(split.training.images[0]).save(tmp_path / "only.png")
     with pytest.raises(DatasetError, match="too few people"):
         train_anonymizer(tmp_path, tmp_path / "run", detector, **STEPS)
+    assert known(tmp_path / "only.png").is_real
 
 
 def test_a_missing_exporter_is_reported_before_training(data, tmp_path, monkeypatch):

@@ -1,23 +1,22 @@
-"""The index knows copies of private images, keeps up with the outbox, and spares a submission the earlier ones."""
+"""Copies of private images are known. The outbox's index keeps up with it, and spares a submission the earlier ones."""
 
 import io
 import os
 import shutil
 import stat
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from PIL import Image
 
 from facechain.client import NodeClient
-from facechain.client.submitting.outbox.store import OutboxBatch
+from facechain.client.submitting.outbox.batch_index import BatchIndex
+from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.marks.source_type_reader import SOURCES
 from facechain.media.marks.source_type_writer import with_source
-from facechain.media.privacy.image_index import Fact, ImageIndex, rows_of, unfiltered_rows
+from facechain.media.privacy.image_hashes import hashes_of
 from facechain.node.api.auth.named_tokens import Scope, Tokens
 from facechain.node.api.auth.token_file import load_or_create_token
 from support.chain import SUBMITTER
@@ -42,44 +41,43 @@ def large_image():
     return data.getvalue()
 
 
-@pytest.mark.parametrize("index", ["missing", "older", "in a read-only directory"])
+@pytest.mark.parametrize("index", ["missing", "damaged", "older", "read-only", "unreachable"])
 def test_the_index_catches_up_with_an_outbox_that_it_has_not_seen(typed, data_dir, monkeypatch, index):
-    file = data_dir / "image-index.sqlite"
+    file = data_dir / "batch-index.sqlite"
     typed(*submit(write_tree("first", {"a.png": image(1)})))
     older = file.read_bytes()
     typed(*submit(write_tree("secret", {"a.png": image(2)}), "--private"))
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     file.unlink()
-    if index == "older":
-        file.write_bytes(older)
-    elif index != "missing":
+    if index == "unreachable":
         file.symlink_to("/dev/null/unwritable")
+    elif index != "missing":
+        file.write_bytes(b"damaged" * 1000 if index == "damaged" else older)
+    if index == "read-only":  # even for root, since writing needs the lock
+        file.with_suffix(".lock").unlink()
+        file.with_suffix(".lock").symlink_to("/dev/null/unwritable")
     monkeypatch.setattr("facechain.client.submitting.gate.withheld._Search.ask_node", nothing)
     assert "submitted as private" in words(
         typed(*submit(shutil.copytree("secret", "copy"), "--dry-run"), code=5)
     )
     typed(*submit(write_tree("honest", {"a.png": image(3)}), "--dry-run"))
+    if index == "read-only":
+        assert file.read_bytes() == older
+        assert len(BatchIndex(Outbox(data_dir / "outbox")).with_any(hashes_of(image(1)))) == 1
 
 
 async def nothing(*_):
     """Stand in for the search at the node, so that only the data directory knows the image."""
 
 
-def test_a_damaged_index_passes_nothing_until_it_is_set_aside(typed, data_dir):
+def test_a_damaged_memory_passes_nothing_until_it_is_set_aside(typed, data_dir):
     typed(*submit(write_tree("ours", {"a.png": image(1)})))
-    (data_dir / "image-index.sqlite").write_bytes(b"damaged" * 1000)
+    (data_dir / "known-images.sqlite").write_bytes(b"damaged" * 1000)
     write_tree("more", {"a.png": image(2)})
     for options in ((), ("--dry-run",)):
-        assert "image-index.sqlite.damaged" in typed(*submit("more", *options), code=2)
-    (data_dir / "image-index.sqlite").rename(data_dir / "image-index.sqlite.damaged")
+        assert "known-images.sqlite.damaged" in typed(*submit("more", *options), code=2)
+    (data_dir / "known-images.sqlite").rename(data_dir / "known-images.sqlite.damaged")
     typed(*submit("more"))
-
-
-def test_writers_lose_none_of_each_others_rows(tmp_path):
-    keys = [[os.urandom(32) for _ in range(50)] for _ in range(8)]
-    with ThreadPoolExecutor(8) as threads:
-        list(threads.map(lambda some: ImageIndex(tmp_path / "new").add(rows_of(Fact.REAL, some)), keys))
-    assert len(ImageIndex(tmp_path / "new").find((key for some in keys for key in some), Fact.REAL)) == 400
 
 
 @pytest.mark.usefixtures("image_node")
@@ -117,13 +115,6 @@ def test_an_unfiltered_label_outlasts_a_watermark(typed, capsys):
     assert "filter" in typed(*submit("marked"), code=5)
 
 
-@pytest.mark.parametrize("is_trained", [True, False])
-def test_an_unreliable_comparison_is_remembered_if_the_generator_learned_real_faces(tmp_path, is_trained):
-    index, key = ImageIndex(tmp_path), os.urandom(32)
-    index.add(unfiltered_rows([key], GeneratorVerdict(is_unreliable=True, model_reveals_faces=is_trained)))
-    assert bool(index.look_up([[key]])) == is_trained
-
-
 def test_a_produced_copy_of_an_encrypted_image_is_refused(typed):
     typed(*submit(write_tree("ours", {"a.png": large_image()}), "--encrypt"))
     typed("produce", "--images", "ours", "--model", "m", "--watermark", "--out", "batch", "--no-submit")
@@ -134,7 +125,8 @@ def test_a_produced_copy_of_an_encrypted_image_is_refused(typed):
 def test_a_chart_is_as_private_as_its_images_until_they_are_published(typed, data_dir, is_from_outbox):
     typed("produce", "--generator", "portraits", "--count", "2", "--encrypt", "--out", "batch", *SIGNED)
     if is_from_outbox:
-        (data_dir / "image-index.sqlite").unlink()
+        (data_dir / "batch-index.sqlite").unlink()
+        (data_dir / "known-images.sqlite").unlink()
     write_tree(
         "set",
         {"faces/a.png": image(1), "figure.png": Path("batch/clustering/cluster-medoids.png").read_bytes()},
