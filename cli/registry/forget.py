@@ -17,7 +17,7 @@ from facechain.system.data_dir import DataDir
 @data_dir_option
 @json_option
 def forget(*, files: tuple[Path, ...], data_dir: DataDir, as_json: bool) -> None:
-    """Stop treating image files as real faces.
+    """Stop treating synthetic images as real faces.
 
     Commands such as `crop`, `train` and `anonymize` remember the faces that you give them as real, and `submit` then
     refuses them. If some of those images are synthetic, name them here. All other real faces stay refused.

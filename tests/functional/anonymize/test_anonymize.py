@@ -205,7 +205,10 @@ def test_mark_refuses_results_and_names_the_option_that_marks_them(photos, tmp_p
     assert not list((tmp_path / "copies").rglob("*.png"))
 
     (photos / "anonymization.json").write_text('{"by": "another program"}')
-    assert len(output(capsys, "mark", str(photos), "--out", str(tmp_path / "copies"))) == 2
+    mark = ("mark", str(photos), "--out", str(tmp_path / "copies"))
+    assert run(list(mark)) == 5
+    assert "show real people" in capsys.readouterr().err
+    assert len(output(capsys, *mark, "--disclose", "crops")) == 2
 
 
 def test_a_result_that_the_record_does_not_list_is_not_published(
