@@ -6,8 +6,9 @@ a new process, and is timed from its start to its exit. The figures are medians.
 
 `processor_ms` is the time of all processes for each image, and `of_loop` divides it by the loop's. `main_ms` is that
 of the command's own process, whose threads run side by side. `serial_ms` is that of its main thread, which sees every
-image in turn, and also starts the command and writes the records. Both releases must write the same files. Further
-options go to `produce`.
+image in turn, and also starts the command and writes the records. `lock_ms` is the time for which any of that
+process's threads holds the interpreter lock, which limits the speed on any number of cores. Measuring it needs a C
+compiler. Both releases must write the same files. Further options go to `produce`.
 
 Run: PYTHONPATH=tests python tests/bench/bench_card.py [--images 2000] [--generator portraits] [--rounds 3]
      [--stored STORE] [OPTIONS]
@@ -23,11 +24,10 @@ import subprocess
 import sys
 import tempfile
 import time
-from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
 
+import lock_clock
 import numpy as np
 
 SEED = bytes(range(32))
@@ -53,29 +53,23 @@ def fill(store, generator, images):
 
 def produce_behind_card(store, times, *words):
     """Run the command with a renderer that derives the latent vectors, and then returns the stored images."""
+    held_seconds = lock_clock.start()
+    del os.environ["LD_PRELOAD"]  # the workers are not measured
     from facechain.cli.main import main as facechain
+    from facechain.gan.models.generators.generation import Renderer
 
-    package = "models.generators" if find_spec("facechain.gan.models") else "faces"
-    renderer = import_module(f"facechain.gan.{package}.generation").Renderer
-    stored, open_renderer, render = (
-        np.load(store, mmap_mode="r"),
-        renderer.__init__,
-        renderer.render_micro_batch,
-    )
+    blocks, open_renderer = iter(np.load(store, mmap_mode="r")), Renderer.__init__
 
     def open_card(self, loaded, **options):
         open_renderer(self, loaded, **options | {"device": "cpu"})
         if self.seed == SEED:
             self.facts, self._workers = {**self.facts, "device": "cuda"}, 1
+            self._generate = lambda _: np.array(next(blocks))
 
-    def render_on_card(self, block):
-        if self.seed != SEED:
-            return render(self, block)
-        self._latents(range(block * MICRO_BATCH, (block + 1) * MICRO_BATCH))
-        return np.array(stored[block])
-
-    renderer.__init__, renderer.render_micro_batch = open_card, render_on_card
-    atexit.register(lambda: Path(times).write_text(f"{time.process_time()} {time.thread_time()}"))
+    Renderer.__init__ = open_card
+    atexit.register(
+        lambda: Path(times).write_text(f"{time.process_time()} {time.thread_time()} {held_seconds()}")
+    )
     sys.argv[1:] = words
     facechain()
 
@@ -106,11 +100,10 @@ def plain_loop(store, count, out):
             Path(out, f"{index:08d}.png").write_bytes(data)
 
 
-def measure(words, place, code=None):
-    """Run this file in a new process, with the release at `code` if that is given. Its output goes to `place`."""
+def measure(words, place, **variables):
+    """Run this file in a new process, with added environment variables. Its output goes to `place`."""
     place.mkdir()
-    variables = {"FACECHAIN_DATA_DIR": str(place / "data"), "OPENBLAS_NUM_THREADS": "1"}
-    variables |= {"PYTHONPATH": str(code)} if code else {}
+    variables |= {"FACECHAIN_DATA_DIR": str(place / "data"), "OPENBLAS_NUM_THREADS": "1"}
     os.sync()
     begun = time.perf_counter()
     with subprocess.Popen(
@@ -120,9 +113,9 @@ def measure(words, place, code=None):
     run = {"seconds": time.perf_counter() - begun, "processor_ms": usage.ru_utime + usage.ru_stime}
     assert status == 0
     if (place / "times").exists():
-        run["main_ms"], run["serial_ms"] = map(float, (place / "times").read_text().split())
-    records = [place / "out" / name for name in ("manifest.json", "records.bin", "metadata.jsonl")]
-    digest = hashlib.sha256(b"".join(path.read_bytes() for path in records if path.exists())).hexdigest()
+        run["main_ms"], run["serial_ms"], run["lock_ms"] = map(float, (place / "times").read_text().split())
+    records = sorted([*place.glob("out/*.*"), *place.glob("out/clustering/*")])
+    digest = hashlib.sha256(b"".join(path.read_bytes() for path in records)).hexdigest()
     shutil.rmtree(place)
     return run | {"largest_process_mib": usage.ru_maxrss / 1_024}, digest
 
@@ -144,9 +137,10 @@ def main():
         words = ["--card", store, place / "times", "produce", "--no-submit", f"--generator={given.generator}"]
         words += [f"--seed={SEED.hex()}", f"--count={given.images}", f"--out={place / 'out'}", *options]
         release = old_release(Path(__file__).parents[2], Path(name, "release"))
+        clock = lock_clock.build(name)
         for _ in range(given.rounds):
-            for kind, code in (("now", None), ("release", release)):
-                run, digest = measure(words, place, code)
+            for kind, code in (("now", {}), ("release", {"PYTHONPATH": release})):
+                run, digest = measure(words, place, LD_PRELOAD=clock, **code)
                 runs[kind].append(run)
                 digests.add(digest)
             runs["loop"].append(measure(["--loop", store, given.images, place / "out"], place)[0])
@@ -155,7 +149,7 @@ def main():
     for kind, rounds in runs.items():
         scales = {name: 1_000 / given.images if name.endswith("_ms") else 1 for name in rounds[0]}
         result[kind] = {
-            name: round(scale * median(run[name] for run in rounds), 2) for name, scale in scales.items()
+            name: round(scale * median(run[name] for run in rounds), 3) for name, scale in scales.items()
         }
     for kind in ("now", "release"):
         result[kind]["of_loop"] = round(result[kind]["processor_ms"] / result["loop"]["processor_ms"], 2)
