@@ -2,7 +2,8 @@
 
 Two images are duplicates if the root mean square difference of their pixels is small. To find such pairs quickly,
 coarse grids of mean colours are compared first. That misses no pair, because averaging pixels never increases the
-difference (Jensen's inequality). Only these grids stay in memory.
+difference (Jensen's inequality). For the same reason, an image need only be compared with those of a similar
+brightness. Only the grids stay in memory.
 """
 
 from collections.abc import Callable
@@ -12,7 +13,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from facechain.gan.real_faces.datasets import Pixels
-from facechain.system.workers.worker_calls import WORKERS, map_in_threads
 
 from .options import DUPLICATE_RMS_LEVELS
 
@@ -21,11 +21,15 @@ POOLED_SIDE = 2
 FINE_SIDE = 8
 """Cells a side of the grid by which the remaining pairs are compared, before their pixels are read."""
 BLOCK = 512
-PAIRS_AT_ONCE = BLOCK * BLOCK
+UNSORTED_MAX = 4_096
+"""How many images are kept before all are sorted by their brightness again."""
+ROWS_AT_ONCE = 8
+"""How many new images of a similar brightness are compared with the sorted ones in one product."""
 ROUNDING = 1e-5
 """Relative tolerance on squared distances, so that float rounding cannot hide a pair of duplicates."""
 
 Floats = NDArray[np.float32]
+Numbers = NDArray[np.int64]
 
 
 def unique_images(images: Pixels, *, rms_levels: float = DUPLICATE_RMS_LEVELS) -> NDArray[np.bool_]:
@@ -54,6 +58,7 @@ class DuplicateFinder:
         self._fine = np.empty((0, FINE_SIDE**2 * 3), dtype=np.uint8)
         self._coarse = np.empty((0, POOLED_SIDE**2 * 3 + 2), dtype=np.float32)
         """A row b of mean colours is stored as (b, 1, |b|²), so that one product gives |a - b|² for all pairs."""
+        self._sort()
 
     def add(self, images: Pixels, *, group: int = 1) -> NDArray[np.bool_]:
         """Return a mask that is true for those of the images (N, H, W, 3) that are kept.
@@ -63,6 +68,8 @@ class DuplicateFinder:
         keep = np.ones(len(images), dtype=np.bool_)
         if not len(images):
             return keep
+        if self._count - len(self._order) > UNSORTED_MAX:
+            self._sort()
         start, covered = self._count, self._store_grids(images)
         limit = self._rms_levels / np.sqrt(covered)
         for row, near in self._near_rows(start, start + len(images), limit):
@@ -80,6 +87,12 @@ class DuplicateFinder:
             grids[start : self._count] = grids[start : start + len(images)][keep]
         return keep
 
+    def _sort(self) -> None:
+        """Sort a copy of the coarse grids by their brightness, with a column for each."""
+        brightness = _brightness(self._coarse[: self._count])
+        self._order = np.argsort(brightness)
+        self._brightness, self._sorted = brightness[self._order], self._coarse[self._order].T.copy()
+
     def _store_grids(self, images: Pixels) -> float:
         """Store the grids of `images` after those of the kept ones. Return the share of the pixels that they cover."""
         rows = slice(self._count, self._count + len(images))
@@ -95,25 +108,35 @@ class DuplicateFinder:
         self._coarse[rows] = np.column_stack([coarse, np.ones(len(coarse)), (coarse**2).sum(axis=1)])
         return float(height * width / (images.shape[1] * images.shape[2]))
 
-    def _near_rows(self, start: int, stop: int, rms_levels: float) -> list[tuple[int, NDArray[np.int64]]]:
+    def _near_rows(self, start: int, stop: int, rms_levels: float) -> list[tuple[int, Numbers]]:
         """Return each row from `start` to `stop` that has earlier rows with a near coarse grid, with those rows."""
         new = self._coarse[start:stop]
         left = np.column_stack([-2 * new[:, :-2], new[:, -1], new[:, -2]])
         values = new.shape[1] - 2
         limit = np.float32(values * (rms_levels**2 + ROUNDING * 2 * 255**2))
-        step = max(1, PAIRS_AT_ONCE // len(new))
 
-        def near_pairs(first: int) -> NDArray[np.int64]:
-            right = self._coarse[first : min(first + step, stop)]
-            rows, columns = np.divmod(np.flatnonzero(left @ right.T <= limit), len(right))
-            is_earlier = columns + first < rows + start
-            return np.stack([rows[is_earlier] + start, columns[is_earlier] + first])
+        def near_pairs(rows: Numbers, grids: Floats, columns: Numbers) -> tuple[Numbers, Numbers]:
+            row, column = np.divmod(np.flatnonzero(left[rows] @ grids <= limit), len(columns))
+            return rows[row] + start, columns[column]
 
-        pairs = map_in_threads(near_pairs, range(0, stop, step), threads=WORKERS)
-        rows, columns = np.concatenate(list(pairs), axis=1)
+        unsorted = np.arange(len(self._order), stop)
+        pairs = [near_pairs(np.arange(len(new)), self._coarse[unsorted[0] : stop].T, unsorted)]
+        brightness, reach = _brightness(new), np.sqrt(limit / values)
+        firsts, lasts = np.searchsorted(self._brightness, [brightness - reach, brightness + reach])
+        ranked = np.argsort(brightness)
+        for rank in range(0, len(new), ROWS_AT_ONCE):
+            group = ranked[rank : rank + ROWS_AT_ONCE]
+            similar = slice(firsts[group[0]], lasts[group[-1]])
+            pairs.append(near_pairs(group, self._sorted[:, similar], self._order[similar]))
+        rows, columns = map(np.concatenate, zip(*pairs, strict=True))
+        rows, columns = rows[columns < rows], columns[columns < rows]
         order = np.argsort(rows, kind="stable")
         found, firsts = np.unique(rows[order], return_index=True)
         return list(zip(found.tolist(), np.split(columns[order], firsts)[1:], strict=True))
+
+
+def _brightness(coarse: Floats) -> Floats:
+    return np.asarray(coarse[:, :-2].mean(axis=1), np.float32)
 
 
 def _rms(left: Pixels, right: Pixels) -> float:

@@ -115,6 +115,7 @@ def test_duplicates_leave_and_the_first_stays() -> None:
 @pytest.mark.parametrize("block", [7, 1024])
 def test_duplicates_agree_with_comparing_every_pair(block: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(duplicates, "BLOCK", block)
+    monkeypatch.setattr(duplicates, "UNSORTED_MAX", 3)
     draw = np.random.default_rng(5)
     base = draw.integers(0, 256, (6, 16, 16, 3))
     noisy = [base + draw.normal(0, sigma, base.shape) for sigma in (0, 2, 3.5, 5, 9)]
@@ -125,6 +126,17 @@ def test_duplicates_agree_with_comparing_every_pair(block: int, monkeypatch: pyt
         if all(np.sqrt(((image - stack[kept]) ** 2).mean()) > 4 for kept in expected):
             expected.append(row)
     assert np.flatnonzero(unique_images(stack, rms_levels=4.0)).tolist() == expected
+
+
+@pytest.mark.parametrize("shift", [-5, -4, 0, 4, 5])
+def test_sorting_by_brightness_hides_no_duplicate(shift: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(duplicates, "BLOCK", 20)
+    monkeypatch.setattr(duplicates, "UNSORTED_MAX", 0)
+    levels = np.random.default_rng(0).permutation(20) * 11 + 10
+    stack = np.concatenate([levels, levels[::-1] + shift]).astype(np.uint8)
+    kept = unique_images(np.tile(stack[:, None, None, None], (1, 8, 8, 3)), rms_levels=4.0)
+    assert kept[:20].all()
+    assert kept[20:].tolist() == [abs(shift) > 4] * 20
 
 
 @pytest.mark.parametrize("shape", [(300, 90), (90, 300), (300, 400)])
