@@ -22,6 +22,7 @@ from .producer import Producer
 from .provenance import describe_batch
 from .remembering import remember_batch
 from .selection import Selection
+from .workers import Workers
 
 NO_FILTER: Final = "none"
 
@@ -73,7 +74,13 @@ class ProducedBatch:
 
 
 def write_batch_records(
-    producer: Producer, folder: Path, images: Chunk, selection: Selection, clustering: Clustering
+    producer: Producer,
+    folder: Path,
+    images: Chunk,
+    selection: Selection,
+    clustering: Clustering,
+    *,
+    workers: Workers,
 ) -> ProducedBatch:
     """Complete a folder that has the `images`, and return its summary."""
     options, source, declared = producer.options, producer.source, producer.source.folder
@@ -93,6 +100,7 @@ def write_batch_records(
         facts=_facts(producer, images, sha256(manifest), selection, clustering),
         label_secret=producer.seeds.label_secret,
         predicted=_write_expressions(producer, folder, images, names),
+        workers=workers,
     )
     write_records(folder, images, manifest, labels=clusters, facts=facts)
     write_title(folder, options.title)

@@ -7,7 +7,7 @@ of its run is read.
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -40,7 +40,7 @@ from facechain.media.dataset.layout import (
 from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
 from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.published_model import PublishedModel
-from facechain.media.dataset.table import CLUSTER, FILE_NAME, write_metadata
+from facechain.media.dataset.table import CLUSTER, FILE_NAME, encode_rows, write_encoded_rows
 from facechain.media.dataset.title import TITLE_DETAIL
 from facechain.media.portraits.options import PortraitOptions
 from facechain.system.errors import FileRejected
@@ -50,6 +50,10 @@ from .chunk import Chunk
 from .folder import BatchFacts
 from .options import BatchOptions
 from .source import BatchSource
+from .workers import Workers
+
+ROWS_AT_ONCE: Final = 1_024
+"""How many rows of the table a worker encodes in one call."""
 
 _MEANINGS: Final = PERSON_ID_COLUMN | {
     SOURCE: "the name of the file from which it was taken.",
@@ -58,6 +62,35 @@ _MEANINGS: Final = PERSON_ID_COLUMN | {
 
 type Column = Sequence[object]
 """A label that does not follow from the chain, with its value for each image."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Rows:
+    """The rows of a batch's table. `describe` gives the labels that follow from a portrait's index."""
+
+    indices: Sequence[int]
+    clusters: Sequence[int]
+    columns: Mapping[str, Column]
+    describe: Callable[[int], dict[str, object]] | None
+
+    def __iter__(self) -> Iterator[dict[str, object]]:
+        for place, index in enumerate(self.indices):
+            row: dict[str, object] = {
+                FILE_NAME: f"{IMAGES}/{image_name(index)}",
+                CLUSTER: self.clusters[place],
+            }
+            if self.describe is not None:
+                row |= self.describe(index)
+            yield row | {name: column[place] for name, column in self.columns.items()}
+
+    def parts(self) -> Iterator[_Rows]:
+        for start in range(0, len(self.indices), ROWS_AT_ONCE):
+            part = slice(start, start + ROWS_AT_ONCE)
+            columns = {name: column[part] for name, column in self.columns.items()}
+            yield replace(self, indices=self.indices[part], clusters=self.clusters[part], columns=columns)
+
+    def encode(self) -> bytes:
+        return b"".join(encode_rows(self))
 
 
 def write_data_set(
@@ -71,6 +104,7 @@ def write_data_set(
     source: BatchSource,
     predicted: Mapping[str, Sequence[object]],
     label_secret: Callable[[], bytes],
+    workers: Workers,
 ) -> tuple[BatchFacts, tuple[str, ...]]:
     """Write the table of labels and the data card into a batch folder.
 
@@ -87,14 +121,13 @@ def write_data_set(
         columns = _declared_columns(table, declared.labels.numbers, images.indices, images_hash)
     columns |= predicted
 
-    def rows() -> Iterator[dict[str, object]]:
-        for place, index in enumerate(images.indices):
-            row: dict[str, object] = {FILE_NAME: f"{IMAGES}/{image_name(index)}", CLUSTER: labels[place]}
-            if options.portraits is not None and generator is not None:
-                row |= portrait_columns(options.seed, index, options.portraits, generator.digest.hex())
-            yield row | {name: column[place] for name, column in columns.items()}
-
-    write_metadata(folder, rows())
+    describe = None
+    if options.portraits is not None and generator is not None:
+        describe = partial(
+            portrait_columns, options.seed, options=options.portraits, generator=generator.digest.hex()
+        )
+    table_rows = _Rows(indices=images.indices, clusters=labels, columns=columns, describe=describe)
+    write_encoded_rows(folder, workers.map(_Rows.encode, table_rows.parts()))
     model = add_model_file(folder, generator) if options.publish_model and generator is not None else None
     facts = facts if model is None else _with_details(facts, model.details())
     write_card(
@@ -107,7 +140,7 @@ def write_data_set(
         images.indices,
         images_hash,
         columns,
-        rows(),
+        iter(table_rows),
         facts=facts,
         secret=label_secret(),
         publish=options.publish_labels,

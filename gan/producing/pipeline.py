@@ -6,8 +6,9 @@ generates. Only the clustering and the records need all images. The pixels wait 
 
 import math
 from collections.abc import Iterable, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from itertools import batched, chain
 from pathlib import Path
 from typing import Final
@@ -54,7 +55,7 @@ def write_batch(
     3. Describe each face. If small clusters are withheld, cluster now, so that their images get no file.
     4. Watermark, label, encode, sign, hash and write the images.
     5. Cluster them, and meanwhile copy the files to the store, now that the batch is certain to have them.
-    6. Write the records that go on the chain.
+    6. Write the records that go on the chain, while the store is synced.
 
     With `is_plain`, the files get the standard encoding and no origin, as some stored batches have them.
     """
@@ -91,13 +92,16 @@ def write_batch(
             finished = clusters.collect(workers.run(chunks, [clusters.describe, *finish]))
             images = _written(finished, selection, on_progress)
             clustered = clusters.start(selection, workers)
+        synced = None
         if store is not None:
             _copy_to_store(images, folder, store, workers, on_progress)
+            synced = stack.enter_context(ThreadPoolExecutor(1, "sync")).submit(store.sync, images.file_hashes)
         clustering = _wait_for(clustered, on_progress)
-    on_progress("write the records", 0, 1)
-    batch = write_batch_records(
-        producer, folder, images, selection, clustering.without(clustering.labels == WITHHELD)
-    )
+        on_progress("write the records", 0, 1)
+        clustering = clustering.without(clustering.labels == WITHHELD)
+        batch = write_batch_records(producer, folder, images, selection, clustering, workers=workers)
+        if synced is not None:
+            synced.result()
     on_progress("write the records", 1, 1)
     return batch
 
@@ -138,7 +142,8 @@ def _open_workers(producer: Producer, stack: ExitStack) -> tuple[Workers, Draw]:
     if renderer is None:
         return workers, ray.generate_and_filter
     check = stages.release_filter(producer.release_filter)
-    return workers, lambda blocks: workers.run(workers.watch(stages.generate(renderer, blocks)), [check])
+    generate = partial(stages.generate, renderer, map_codes=workers.map)
+    return workers, lambda blocks: workers.run(workers.watch(generate(blocks)), [check])
 
 
 def _written(chunks: Iterable[Chunk], selection: Selection, on_progress: Progress) -> Chunk:
@@ -162,7 +167,6 @@ def _copy_to_store(
     chunks, done = (Chunk(indices=indices, pixels=images.pixels) for indices in groups), 0
     for chunk in workers.run(chunks, [stages.copy_to_store(folder / IMAGES, store)]):
         on_progress("store", done := done + len(chunk.indices), len(images.indices))
-    store.sync(images.file_hashes)
 
 
 def _wait_for(clustered: Future[Clustering], on_progress: Progress) -> Clustering:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from facechain.gan.models.generators.generation import Renderer, image_name
+from facechain.gan.models.generators.generation import MapIndices, Renderer, image_name
 from facechain.gan.real_faces.datasets import Pixels
 from facechain.media.errors import MarkError
 from facechain.media.marks.origin_label import OriginLabel
@@ -44,9 +44,13 @@ type Classify = Callable[[Pixels], NDArray[np.float32]]
 """Returns the probability of each facial expression for RGB images."""
 
 
-def generate(source: Renderer | FolderReader, blocks: range) -> Generator[Chunk]:
+def generate(source: Renderer | FolderReader, blocks: range, map_codes: MapIndices = map) -> Generator[Chunk]:
     """Yield a chunk for each of the micro-batches with the numbers `blocks`."""
-    for block, pixels in zip(blocks, source.render_micro_batches(blocks), strict=True):
+    if isinstance(source, Renderer):
+        micro_batches = source.render_micro_batches(blocks, map_codes)
+    else:
+        micro_batches = source.render_micro_batches(blocks)
+    for block, pixels in zip(blocks, micro_batches, strict=True):
         start = block * source.micro_batch
         yield Chunk(indices=range(start, start + len(pixels)), pixels=pixels, computed_by=source.facts)
 

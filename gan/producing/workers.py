@@ -69,6 +69,12 @@ class Workers:
                 chunks = self.watch(self._calls.map(work, chunks, here=place is Place.ANY_THREAD))
         return iter(chunks)
 
+    def map[ItemT, ResultT](
+        self, work: Callable[[ItemT], ResultT], items: Iterable[ItemT]
+    ) -> Iterator[ResultT]:
+        """Yield the result of `work` for each item, in order, from the processes of this machine."""
+        return self.watch(self._calls.map(work, items))
+
     def watch[ItemT](self, items: Generator[ItemT]) -> Generator[ItemT]:
         """Close a generator with the workers, so that its threads write nothing after an error or Ctrl-C."""
         return self._running.enter_context(closing(items))

@@ -25,8 +25,13 @@ _ENCODER: Final = json.JSONEncoder(separators=(",", ":"))
 
 def write_metadata(folder: Path, rows: Iterable[Mapping[str, object]]) -> None:
     """Write one line of JSON for each image into `folder`, atomically."""
+    write_encoded_rows(folder, encode_rows(rows))
+
+
+def write_encoded_rows(folder: Path, lines: Iterable[bytes]) -> None:
+    """Write the result of `encode_rows` into `folder`, atomically."""
     with staged(folder / METADATA_FILE) as path, path.open("wb") as file:
-        file.writelines(encode_rows(rows))
+        file.writelines(lines)
 
 
 def encode_rows(rows: Iterable[Mapping[str, object]]) -> Iterator[bytes]:

@@ -9,7 +9,8 @@ PyTorch is imported only for a generator that needs it, and not for one in an ON
 """
 
 import itertools
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from facechain.consensus.latent_vectors import MAX_INDEX
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
     from facechain.gan.models.checkpoints import LoadedGenerator
 
 type AnyGenerator = LoadedGenerator | OnnxGenerator
+type MapIndices = Callable[[Callable[[range], Floats], Iterable[range]], Iterable[Floats]]
+"""Works like `map`, but may call the function in other processes."""
 
 DEFAULT_MICRO_BATCH = 64
 DEFAULT_MICRO_BATCH_PIXELS = DEFAULT_MICRO_BATCH * 128 * 128
@@ -78,7 +81,7 @@ class Renderer:
         self.digest = loaded.digest
         self.micro_batch = micro_batch
         self.portraits = portrait_options_for(loaded, portraits)
-        self._dimension = loaded.latent_dimension
+        self._latents = partial(_latents, seed, loaded.latent_dimension, self.portraits)
         renderer: OnnxRenderer | TorchRenderer
         if isinstance(loaded, OnnxGenerator):
             renderer = open_onnx_renderer(loaded, device, micro_batch=micro_batch)
@@ -117,19 +120,28 @@ class Renderer:
             return self._generate(self._latents(members))
         return self.render_micro_batch(block)[[index % self.micro_batch for index in members]]
 
-    def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
+    def render_micro_batches(self, blocks: Sequence[int], map_codes: MapIndices = map) -> Iterator[Pixels]:
         """Yield the generated images one micro-batch (the images of one generator call) at a time.
 
-        `blocks` has the numbers of the wanted micro-batches. Worker threads render the next few in advance.
+        `blocks` has the numbers of the wanted micro-batches. Worker threads render the next few in advance. Deriving
+        the code of a portrait takes longer than a GPU needs to draw it, so `map_codes` can share out that work.
         """
-        return self._in_parallel(self.render_micro_batch, blocks)
+        if self.portraits is None:
+            return self._in_parallel(self.render_micro_batch, blocks)
+        return self._in_parallel(self._generate, map_codes(self._latents, map(self._indices, blocks)))
 
-    def _in_parallel[JobT](self, render: Callable[[JobT], Pixels], jobs: Sequence[JobT]) -> Iterator[Pixels]:
-        if jobs and self._workers > 1 and self._call_key not in _FITTING_CALLS:
-            first = self._fit_to_memory(lambda: render(jobs[0]))
-            if first is not None:
+    def _in_parallel[JobT](self, render: Callable[[JobT], Pixels], jobs: Iterable[JobT]) -> Iterator[Pixels]:
+        jobs = iter(jobs)
+        if (
+            self._workers > 1
+            and self._call_key not in _FITTING_CALLS
+            and (job := next(jobs, None)) is not None
+        ):
+            first = self._fit_to_memory(partial(render, job))
+            if first is None:
+                jobs = itertools.chain([job], jobs)
+            else:
                 yield first
-                jobs = jobs[1:]
         workers = min(self._workers, _FITTING_CALLS.get(self._call_key, 1))
         yield from map_in_threads(render, jobs, threads=workers, name="render")
 
@@ -150,13 +162,18 @@ class Renderer:
         Group number `block` has the m = `self.micro_batch` images that start at index `block` * m. The result
         has the shape (m, H, W, 3).
         """
-        start = block * self.micro_batch
-        return self._generate(self._latents(range(start, start + self.micro_batch)))
+        return self._generate(self._latents(self._indices(block)))
 
-    def _latents(self, indices: Sequence[int]) -> Floats:
-        if self.portraits is None:
-            return latent_batch(self.seed, indices, self._dimension)
-        return portrait_codes(self.seed, indices, self.portraits)[0]
+    def _indices(self, block: int) -> range:
+        return range(block * self.micro_batch, (block + 1) * self.micro_batch)
+
+
+def _latents(
+    seed: bytes, dimension: int, portraits: PortraitOptions | None, indices: Sequence[int]
+) -> Floats:
+    if portraits is None:
+        return latent_batch(seed, indices, dimension)
+    return portrait_codes(seed, indices, portraits)[0]
 
 
 def draws_portraits(source: object) -> bool:

@@ -281,6 +281,6 @@ def test_withheld_images_reach_neither_folder_nor_store(run_folder, cpu, tmp_pat
 def test_more_clusters_than_images_are_refused_before_anything_is_rendered(
     run_folder, cpu, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(Renderer, "render_micro_batch", lambda *_: pytest.fail("it began"))
+    monkeypatch.setattr(Renderer, "render_micro_batches", lambda *_: pytest.fail("it began"))
     with pytest.raises(ConfigError, match="more clusters than images"):
         make(run_folder, tmp_path / "batch", cpu, count=5)
