@@ -3,11 +3,11 @@
 import logging
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import cache
-from threading import RLock
+from threading import RLock, get_ident
 from typing import Any
 
 import torch
@@ -17,16 +17,24 @@ from facechain.system.errors import ExplainedError
 from facechain.system.gpus import GPU_OUT_OF_MEMORY, GPU_OUTAGE, OUTAGE_ADVICE, is_gpu_expected
 from facechain.system.resources import cpu_quota_cores
 
-from .errors import ConfigError, GpuUnavailableError
+from .errors import ConfigError, GpuFullError, GpuUnavailableError
 from .malloc_tuning import keep_freed_memory
 
 CHOICES = ("auto", "cpu", "cuda")
 CPU = torch.device("cpu")
 _OTHER_BUILD = "install a build of PyTorch that supports your GPU and its driver"
+_REMEDIES = {
+    GPU_OUTAGE: OUTAGE_ADVICE,
+    "forked subprocess": "start this process with the method `spawn` or `forkserver` instead of `fork`",
+}
+"""The advice for a GPU that cannot compute, by a pattern in PyTorch's message."""
 
 _log = logging.getLogger(__name__)
 _cuda_flags = RLock()
 """PyTorch's flags belong to the whole process, so only one thread at a time may change them and compute."""
+_thread_counts = RLock()
+_usual_threads: dict[int, int] = {}
+"""For each thread that is inside `torch_threads`, the number that it is to restore."""
 
 
 class DeviceError(ExplainedError):
@@ -78,17 +86,75 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
         ConfigError: the name is unknown, or `cuda` names a GPU that does not exist.
         DeviceError: `cuda` names a GPU that cannot compute.
     """
-    if name not in CHOICES:
-        raise ConfigError(f"unknown device {name}", advice=f"choose one of {', '.join(CHOICES)}")
-    where = CPU
-    if name == "cuda":
-        where = select_gpu(number)
-    elif name == "auto":
-        where = _first_working_gpu(number) or CPU
-    if where == CPU:
-        keep_freed_memory()
+    where = _open_first(name, number, select_gpu, lambda: CPU, skipped=DeviceError)
     _respect_cpu_quota()
     return Device(torch_device=where, bf16=bf16 and _supports_bf16(where.type))
+
+
+def load_on_device[ModelT](device: Device | str, load: Callable[[torch.device], ModelT]) -> ModelT:
+    """Return what `load` gives for the device. It should try its model there, to show that the model fits.
+
+    Unlike `open_device`, this changes none of PyTorch's settings, and `auto` also skips a GPU that is full.
+
+    Raises:
+        ConfigError: the name is unknown, or `cuda` finds no GPU. It is a `GpuFullError` if the GPU is full.
+        DeviceError: `cuda` names a GPU that cannot compute.
+    """
+
+    def load_on_gpu(number: int) -> ModelT:
+        with explaining_gpu_failures():
+            return load(_tried_gpu(number))
+
+    if isinstance(device, Device):
+        with explaining_gpu_failures():
+            return load(device.torch_device)
+    skipped = (DeviceError, GpuUnavailableError)
+    return _open_first(device, 0, load_on_gpu, lambda: load(CPU), skipped=skipped)
+
+
+def _open_first[ResultT](
+    name: str,
+    first: int,
+    on_gpu: Callable[[int], ResultT],
+    on_cpu: Callable[[], ResultT],
+    *,
+    skipped: type[Exception] | tuple[type[Exception], ...],
+) -> ResultT:
+    """Return the result for the device `name`. With `auto`, the errors `skipped` lead to the next device."""
+    if name not in CHOICES:
+        raise ConfigError(f"unknown device {name}", advice=f"choose one of {', '.join(CHOICES)}")
+    if name == "cuda":
+        return on_gpu(first)
+    if name == "auto" and torch.cuda.is_available():
+        for number in range(first, count := torch.cuda.device_count()):
+            try:
+                return on_gpu(number)
+            except skipped as error:
+                what = "running on the CPU instead of" if number == count - 1 else "skipping"
+                _log.warning("warning: %s GPU %d: %s", what, number, str(error))
+    elif name == "auto" and is_gpu_expected():
+        _warn_once_of_unseen_gpu()
+    keep_freed_memory()
+    return on_cpu()
+
+
+@contextmanager
+def explaining_gpu_failures() -> Iterator[None]:
+    """Turn PyTorch's error about a GPU that is full or has failed into a `GpuUnavailableError`, in a `with` block."""
+    try:
+        yield
+    except RuntimeError as error:
+        reason = ". ".join(str(error).strip().partition("\n")[0].split(". ")[:2]).rstrip(".")
+        if re.search(GPU_OUT_OF_MEMORY, str(error)):
+            raise GpuFullError(
+                f"the GPU is out of memory ({reason})",
+                advice="wait until the GPU is free, lower --micro-batch, or use --device cpu",
+            ) from error
+        if re.search(GPU_OUTAGE, str(error)):
+            raise GpuUnavailableError(
+                f"the GPU failed ({reason})", advice=f"{OUTAGE_ADVICE}, or use --device cpu"
+            ) from error
+        raise
 
 
 def select_gpu(number: int) -> torch.device:
@@ -100,6 +166,11 @@ def select_gpu(number: int) -> torch.device:
         ConfigError: there is no such GPU. It is a `GpuUnavailableError` if PyTorch sees none at all.
         DeviceError: the GPU cannot compute.
     """
+    torch.cuda.set_device(gpu := _tried_gpu(number))
+    return gpu
+
+
+def _tried_gpu(number: int) -> torch.device:
     if not torch.cuda.is_available():
         raise _unseen_gpu_error()
     if number >= (count := torch.cuda.device_count()):
@@ -109,14 +180,13 @@ def select_gpu(number: int) -> torch.device:
         )
     gpu = torch.device("cuda", number)
     try:
-        torch.cuda.set_device(gpu)
-        ones = torch.ones(2, 2, device=gpu)
+        ones = torch.ones(2, 2, dtype=torch.float32, device=gpu)
         torch.addmm(ones, ones, ones).cpu()  # the copy waits for the result, and so for any error
     except RuntimeError as error:
         reason = str(error).strip().partition("\n")[0]
         if re.search(GPU_OUT_OF_MEMORY, reason):
             raise
-        remedy = OUTAGE_ADVICE if re.search(GPU_OUTAGE, reason) else _OTHER_BUILD
+        remedy = next((step for sign, step in _REMEDIES.items() if re.search(sign, reason)), _OTHER_BUILD)
         raise DeviceError(
             f"PyTorch {torch.__version__} cannot use GPU {number} ({reason})",
             advice=f"{remedy}, or use --device cpu",
@@ -142,17 +212,6 @@ def _unseen_gpu_error() -> GpuUnavailableError:
 @cache
 def _warn_once_of_unseen_gpu() -> None:
     _log.warning("warning: running on the CPU, because %s", _unseen_gpu_error())
-
-
-def _first_working_gpu(first: int) -> torch.device | None:
-    if not torch.cuda.is_available() and is_gpu_expected():
-        _warn_once_of_unseen_gpu()
-    for number in range(first, torch.cuda.device_count() if torch.cuda.is_available() else 0):
-        try:
-            return select_gpu(number)
-        except DeviceError as error:
-            _log.warning("warning: GPU %d is not used: %s", number, error)
-    return None
 
 
 def _respect_cpu_quota() -> None:
@@ -181,30 +240,56 @@ def repeatable_precision(device: torch.device, precision: str, *, uses_cudnn: bo
         yield
         return
     cudnn: Any = torch.backends.cudnn
-    matmul = torch.backends.cuda.matmul
-    settings: list[tuple[object, str, object]] = [
-        (cudnn, "enabled", cudnn.enabled and uses_cudnn),
-        (cudnn, "deterministic", True),
-        (cudnn, "benchmark", False),
-        (cudnn.conv, "fp32_precision", precision),
-        (matmul, "fp32_precision", precision),
-    ]
     with _cuda_flags, ExitStack() as restore:
-        for owner, name, value in settings:
-            restore.callback(setattr, owner, name, getattr(owner, name))
-            setattr(owner, name, value)
+
+        def change(owner: object, name: str, value: object) -> None:
+            if (before := getattr(owner, name)) != value:
+                restore.callback(setattr, owner, name, before)
+                setattr(owner, name, value)
+
+        for name, value in (
+            ("enabled", cudnn.enabled and uses_cudnn),
+            ("deterministic", True),
+            ("benchmark", False),
+        ):
+            change(cudnn, name, value)
+        # Reading a precision gives the inherited value, and writing that back would end the inheritance. So the one
+        # for all of CUDA comes first. An operation that still differs then has a value of its own.
+        restore.callback(setattr, cudnn, "fp32_precision", _own_cuda_precision())
+        cudnn.fp32_precision = precision
+        for operation in (cudnn.conv, torch.backends.cuda.matmul):
+            change(operation, "fp32_precision", precision)
         yield
+
+
+def _own_cuda_precision() -> str:
+    """Return the precision that is set for all of CUDA, which is `none` if it follows that of all backends."""
+    backends: Any = torch.backends
+    general, backends.fp32_precision = backends.fp32_precision, "none"
+    own: str = backends.cudnn.fp32_precision
+    backends.fp32_precision = general
+    return own
 
 
 @contextmanager
-def torch_threads(count: int) -> Iterator[None]:
-    """Make torch compute on `count` CPU threads inside a `with` block."""
-    before = torch.get_num_threads()
-    torch.set_num_threads(count)
+def torch_threads(count: int) -> Iterator[int]:
+    """Make torch compute on `count` CPU threads inside a `with` block, and provide the number that it had before.
+
+    A new thread starts with the number that any thread set last. If another is inside such a block, that is not the
+    number to restore.
+    """
+    with _thread_counts:
+        before, is_outermost = torch.get_num_threads(), get_ident() not in _usual_threads
+        if is_outermost:
+            before = _usual_threads[get_ident()] = next(iter(_usual_threads.values()), before)
+        torch.set_num_threads(count)
     try:
-        yield
+        yield before
     finally:
-        torch.set_num_threads(before)
+        with _thread_counts:
+            torch.set_num_threads(before)
+            if is_outermost:
+                del _usual_threads[get_ident()]
 
 
 def _supports_bf16(kind: str) -> bool:

@@ -60,13 +60,13 @@ class ModelFile:
     path: Path
 
     def fill(self, module: torch.nn.Module) -> None:
-        """Load the weights into `module`, and freeze it for inference.
+        """Load the weights into `module` in float32, whatever PyTorch's default is, and freeze it for inference.
 
         Raises:
             CheckpointError: the weights do not fit the module's architecture.
         """
         try:
-            module.load_state_dict(dict(self.weights))
+            module.float().load_state_dict(dict(self.weights))
         except RuntimeError as error:
             raise CheckpointError(
                 f"{self.path} does not match its own configuration: {error!s:.300}"

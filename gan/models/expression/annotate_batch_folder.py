@@ -7,16 +7,17 @@ are neither signed nor submitted.
 from pathlib import Path
 
 import numpy as np
+import torch
 from PIL import Image
 
-from facechain.gan.base.device import open_device
+from facechain.gan.base.device import Device, load_on_device
 from facechain.gan.base.errors import DatasetError
 from facechain.gan.real_faces.decode_image import Pixels, fit
 from facechain.media.dataset.layout import EXPRESSIONS_FILE
 
-from .checkpoints import load_classifier
+from .checkpoints import LoadedClassifier, load_classifier
 from .dataset import LabelledFaces, to_grey
-from .inference import Probabilities, predict
+from .inference import BATCH, Probabilities, predict
 from .inference_inputs import batch_file_hashes
 from .predictions_file import ExpressionTable, read_table
 
@@ -25,8 +26,7 @@ class FaceClassifier:
     """The built-in classifier on a device, for images that are still in memory."""
 
     def __init__(self, device: str) -> None:
-        self._loaded, self._device = load_classifier(None), open_device(device, bf16=False)
-        self._loaded.module.to(self._device.torch_device)
+        self._loaded, self._device = load_on_device(device, _load_and_try)
         self.digest = self._loaded.digest
 
     def __call__(self, images: Pixels) -> Probabilities:
@@ -34,6 +34,14 @@ class FaceClassifier:
         side = self._loaded.config.classifier.resolution
         grey = np.stack([to_grey(fit(Image.fromarray(image), side)) for image in images])
         return predict(self._loaded.module, grey, self._device)
+
+
+def _load_and_try(where: torch.device) -> tuple[LoadedClassifier, Device]:
+    loaded, device = load_classifier(None), Device(torch_device=where, bf16=False)
+    if where.type == "cuda":
+        side = loaded.config.classifier.resolution
+        predict(loaded.module, np.zeros((BATCH, side, side), np.uint8), device)
+    return loaded, device
 
 
 def read_annotation(folder: Path) -> ExpressionTable:

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 
 from facechain.gan.base.errors import CheckpointError, ConfigError
-from facechain.gan.models.checkpoints import read_model, write_model
+from facechain.gan.models.checkpoints import UnsetWeights, read_model, write_model
 from facechain.gan.models.json_fields import read_fields
 
 from .classes import CLASSES
@@ -97,12 +97,13 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
     if stored.about.get("classes") != list(CLASSES):
         raise CheckpointError(f"{chosen} was not trained on the classes {', '.join(CLASSES)}")
     config = from_json(json.dumps(stored.about.get("config")))
-    module = ExpressionClassifier(config.classifier)
     partners = stored.about.get("partners", [])
     if not isinstance(partners, list):
         raise CheckpointError(f"{chosen} is damaged: its partners are not a list")
-    for partner in partners:
-        module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
+    with UnsetWeights():
+        module = ExpressionClassifier(config.classifier)
+        for partner in partners:
+            module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
     replace(stored, weights=dequantize_weights(stored.weights)).fill(module)
     return LoadedClassifier(
         module=module.to(memory_format=torch.channels_last),

@@ -61,10 +61,11 @@ def predict(
         )
 
     batches: list[Probabilities] = []
-    workers = torch.get_num_threads() if where.type == "cpu" else 1
     with (
-        torch_threads(1),
-        ThreadPoolExecutor(workers, initializer=torch.set_num_threads, initargs=(1,)) as pool,
+        torch_threads(1) as threads,
+        ThreadPoolExecutor(
+            threads if where.type == "cpu" else 1, initializer=torch.set_num_threads, initargs=(1,)
+        ) as pool,
     ):
         for probabilities in pool.map(answer, range(0, len(images), BATCH)):
             batches.append(probabilities)

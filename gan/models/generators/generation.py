@@ -88,8 +88,12 @@ class Renderer:
         else:
             from .torch_renderer import TorchRenderer
 
-            renderer = TorchRenderer.of(loaded, device, first_way=first_way)
+            renderer = TorchRenderer.of(loaded, device, first_way=first_way, micro_batch=micro_batch)
         self._generate = renderer
+        self.gpu = (
+            None if isinstance(renderer, OnnxRenderer) or renderer.where.type == "cpu" else renderer.where
+        )
+        """The GPU on which PyTorch computes, if there is one."""
         self.facts: Mapping[str, str] = renderer.facts
         """The kind of device that computes, and the version of the library, as a generation stage records them."""
         self._is_one_by_one = isinstance(renderer, OnnxRenderer) and renderer.is_one_by_one

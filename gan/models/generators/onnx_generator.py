@@ -45,6 +45,8 @@ from facechain.system.resources import resident_bytes
 from .value_range import check_value_range
 
 if TYPE_CHECKING:
+    import torch
+
     from facechain.gan.base.device import Device
 
     from .torch_renderer import TorchRenderer
@@ -189,31 +191,42 @@ def open_onnx_renderer(
 def _portraits_with_pytorch(
     generator: OnnxGenerator, device: Device | str, micro_batch: int
 ) -> OnnxRenderer | TorchRenderer:
-    """Return PyTorch's renderer. With `auto`, the CPU's takes its place if there is no GPU or the pixels differ.
+    """Return PyTorch's renderer. With `auto`, the CPU's takes its place if no GPU is free or the pixels differ.
 
     cuDNN picks its algorithms by the shapes, and a few are not exact, so a whole micro-batch is tried.
     """
-    from facechain.gan.base.device import open_device
+    from facechain.gan.base.device import explaining_gpu_failures, load_on_device
 
     from .portraits_on_gpu import PortraitGraph
     from .torch_renderer import TorchRenderer
 
-    where = (open_device(device, bf16=False) if isinstance(device, str) else device).torch_device
     on_cpu = OnnxRenderer(generator, "cpu", micro_batch=micro_batch)
-    if where.type != "cuda":
-        return on_cpu
-    latents = _trial_latents(micro_batch, generator.latent_dimension, is_portraits=True)
-    expected = on_cpu(latents[:TRIAL_IMAGES])
-    with suppress(KeyError, TypeError):  # another program's file may have other operators
+
+    def load(where: torch.device) -> OnnxRenderer | TorchRenderer:
+        if where.type != "cuda":
+            return on_cpu
+        latents = _trial_latents(micro_batch, generator.latent_dimension, is_portraits=True)
+        expected, reason = (
+            on_cpu(latents[:TRIAL_IMAGES]),
+            "the GPU's portraits differ from those generated on a CPU",
+        )
         for uses_cudnn in (True, False):
-            renderer = TorchRenderer(PortraitGraph(generator.path, where, uses_cudnn=uses_cudnn), where)
-            if np.array_equal(renderer(latents)[:TRIAL_IMAGES], expected):
-                return renderer
-    reason = "the GPU's portraits differ from those generated on a CPU"
-    if device != "auto":
-        raise ConfigError(reason, advice="use --device cpu")
-    _warn_once(f"generating on the CPU, because {reason}")
-    return on_cpu
+            try:
+                with explaining_gpu_failures():
+                    renderer = TorchRenderer(
+                        PortraitGraph(generator.path, where, uses_cudnn=uses_cudnn), where
+                    )
+                    if np.array_equal(renderer(latents)[:TRIAL_IMAGES], expected):
+                        return renderer
+            except (AttributeError, LookupError, RuntimeError, TypeError, ValueError) as error:
+                # Another program's file may have other operators, or use ours in other ways.
+                reason = f"PyTorch cannot run {generator.path} on the GPU ({error!r:.200})"
+        if device != "auto":
+            raise ConfigError(reason, advice="use --device cpu")
+        _warn_once(f"generating on the CPU, because {reason}")
+        return on_cpu
+
+    return load_on_device(device, load)
 
 
 def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator:

@@ -38,7 +38,7 @@ _OPERATORS: Final[dict[str, Callable[..., Tensor]]] = {
     "Sub": torch.sub,
     "Transpose": lambda x, perm: x.permute(perm),
 }
-"""The operators as `facechain train` writes them. The comparison with the CPU's pixels catches any other use."""
+"""The operators as `facechain train` writes them. Any other use fails in the trial, or gives other pixels than the CPU."""
 
 
 class PortraitGraph:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import nullcontext
+from copy import deepcopy
 from typing import Self, cast
 
 import numpy as np
@@ -9,8 +10,16 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from facechain.gan.base.device import Device, full_precision, open_device, torch_threads
+from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.gan.base.device import (
+    Device,
+    explaining_gpu_failures,
+    full_precision,
+    load_on_device,
+    torch_threads,
+)
 from facechain.gan.models.checkpoints import LoadedGenerator
+from facechain.gan.models.latents import latent_batch
 from facechain.gan.models.matrix_convolutions import use_fast_cpu_layers
 from facechain.gan.real_faces.datasets import HALF_RANGE, Pixels
 
@@ -23,32 +32,43 @@ class TorchRenderer:
     """
 
     def __init__(self, network: Callable[[Tensor], Tensor], where: torch.device) -> None:
-        self._network, self._where = network, where
+        self._network, self.where = network, where
         self.facts = {"device": where.type, "torch": str(torch.__version__)}
 
     @classmethod
-    def of(cls, loaded: LoadedGenerator, device: Device | str, *, first_way: bool) -> Self:
+    def of(cls, loaded: LoadedGenerator, device: Device | str, *, first_way: bool, micro_batch: int) -> Self:
         """Return the renderer of a generator that facechain trained, which computes in float32.
 
         With `first_way`, it computes as some registered images were made: without the faster convolutions on a CPU,
-        and with PyTorch's default of TF32 on a GPU.
+        and with PyTorch's default of TF32 on a GPU. A GPU is tried with one micro-batch, while `auto` can still
+        choose another device.
         """
-        where = (open_device(device, bf16=False) if isinstance(device, str) else device).torch_device
-        module = loaded.module.to(where)
-        if where.type == "cpu" and not first_way:
-            use_fast_cpu_layers(module)
 
-        def network(latents: Tensor) -> Tensor:
-            with nullcontext() if first_way else full_precision(where):
-                return cast("Tensor", module(latents))
+        def load(where: torch.device) -> Self:
+            module = loaded.module.cpu() if where.type == "cpu" else deepcopy(loaded.module).to(where)
+            if where.type == "cpu" and not first_way:
+                use_fast_cpu_layers(module)
 
-        return cls(network, where)
+            def network(latents: Tensor) -> Tensor:
+                with nullcontext() if first_way else full_precision(where):
+                    return cast("Tensor", module(latents))
+
+            renderer = cls(network, where)
+            if where.type == "cuda":
+                renderer(latent_batch(bytes(SEED_BYTES), range(micro_batch), loaded.latent_dimension))
+            return renderer
+
+        return load_on_device(device, load)
 
     @torch.inference_mode()
     def __call__(self, latents: NDArray[np.float32]) -> Pixels:
-        """Return the uint8 images (N, H, W, 3) of the latent vectors (N, D)."""
-        with torch_threads(1):
-            return levels(self._network(torch.from_numpy(latents).to(self._where))).cpu().numpy()
+        """Return the uint8 images (N, H, W, 3) of the latent vectors (N, D).
+
+        Raises:
+            GpuUnavailableError: the GPU is full or has failed.
+        """
+        with torch_threads(1) if self.where.type == "cpu" else explaining_gpu_failures():
+            return levels(self._network(torch.from_numpy(latents).to(self.where))).cpu().numpy()
 
 
 def levels(images: Tensor) -> Tensor:

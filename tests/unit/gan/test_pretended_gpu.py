@@ -212,8 +212,8 @@ def test_auto_skips_a_card_that_cannot_compute(run_folder, tmp_path, caplog):
 @pytest.mark.parametrize(
     "card, device, advice",
     [
-        (FULL, "auto", "out of memory"),
-        (NEARLY_FULL, "auto", "--micro-batch"),
+        (FULL, "cuda", "out of memory"),
+        (NEARLY_FULL, "cuda", "--micro-batch"),
         (TOO_OLD, "cuda", "build of PyTorch"),
     ],
 )
