@@ -141,7 +141,9 @@ def _open_workers(producer: Producer, stack: ExitStack) -> tuple[Workers, Draw]:
     )
     if renderer is None:
         return workers, ray.generate_and_filter
-    check = stages.release_filter(producer.release_filter)
+    check = stages.release_filter(
+        producer.release_filter, renderer.gpu if isinstance(renderer, Renderer) else None
+    )
     generate = partial(stages.generate, renderer, map_codes=workers.map)
     return workers, lambda blocks: workers.run(workers.watch(generate(blocks)), [check])
 

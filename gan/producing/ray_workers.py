@@ -175,4 +175,4 @@ def _open(drawing: _Drawing) -> tuple[Renderer, Stage | None]:
             "the reference faces on one of the Ray workers do not match those recorded by the release filter",
             advice="copy the same data set, and any --recognizer, to every worker",
         )
-    return renderer, stages.release_filter(release_filter)
+    return renderer, stages.release_filter(release_filter, renderer.gpu)

@@ -28,6 +28,8 @@ from .chunk import Chunk
 from .workers import Place, Stage
 
 if TYPE_CHECKING:
+    import torch
+
     from facechain.media.watermark.interface import Watermarks
 
     from .clusters.image_features import Features
@@ -55,13 +57,18 @@ def generate(source: Renderer | FolderReader, blocks: range, map_codes: MapIndic
         yield Chunk(indices=range(start, start + len(pixels)), pixels=pixels, computed_by=source.facts)
 
 
-def release_filter(opened: ReleaseFilter | None) -> Stage | None:
-    """Note the images that resemble a real face. A recogniser uses all cores by itself."""
+def release_filter(opened: ReleaseFilter | None, gpu: torch.device | None = None) -> Stage | None:
+    """Note the images that resemble a real face, and search on `gpu` for that. A recogniser uses all cores by itself."""
     if opened is None:
         return None
+    search = None
+    if gpu is not None:
+        from .filtering.gpu_search import GpuSearch
+
+        search = GpuSearch(gpu)
 
     def check(chunk: Chunk) -> Chunk:
-        return replace(chunk, rejected=np.flatnonzero(~opened.check(chunk.pixels).accepted).tolist())
+        return replace(chunk, rejected=np.flatnonzero(~opened.check(chunk.pixels, search).accepted).tolist())
 
     return Stage(check, Place.ANY_THREAD if _recognizers(opened) == [] else Place.MAIN_THREAD)
 

@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -12,6 +13,9 @@ from facechain.gan.real_faces.training_files import Coverage
 
 from .recognizer_filter import RecognizerFilter
 from .release_filter import FilterDecision, ReferenceFilter, framing_facts
+
+if TYPE_CHECKING:
+    from .gpu_search import GpuSearch
 
 
 class CombinedFilter:
@@ -30,9 +34,9 @@ class CombinedFilter:
     def framing_warning(self) -> str | None:
         return next(filter(None, (part.framing_warning for part in self.parts)), None)
 
-    def check(self, images: Pixels) -> FilterDecision:
+    def check(self, images: Pixels, gpu: GpuSearch | None = None) -> FilterDecision:
         return FilterDecision(
-            accepted=np.logical_and.reduce([part.check(images).accepted for part in self.parts])
+            accepted=np.logical_and.reduce([part.check(images, gpu).accepted for part in self.parts])
         )
 
     def facts(self) -> dict[str, object]:

@@ -5,7 +5,7 @@ the oval from the brows to the mouth. It is in the same place in every image, na
 """
 
 from collections.abc import Sequence
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,6 +21,9 @@ from facechain.gan.models.recognition.similarity import (
 )
 from facechain.gan.real_faces.decode_image import Pixels, fit
 from facechain.gan.real_faces.framing_check import MeasuredFraming, measure_framing, sample_by_hash
+
+if TYPE_CHECKING:
+    from .gpu_search import GpuSearch
 
 SIDE_MIN: Final = 32
 """Smaller images have too little detail in the face to tell a copy from a lookalike."""
@@ -77,11 +80,23 @@ class InnerFaces:
 
     def find(self, images: Sequence[Pixels] | Pixels) -> tuple[NDArray[np.bool_], Numbers]:
         """Return whether each image or its mirror image is a copy, and the row of the nearest real image."""
+        return self._find(self._probes(images))
+
+    def are_copies(self, images: Pixels, gpu: GpuSearch | None) -> NDArray[np.bool_]:
+        """Return the first result of `find`, with the help of a GPU if there is one."""
+        probes = self._probes(images)
+        is_found = None if gpu is None else gpu.reaches(probes, self._faces.vectors, self._limit)
+        return self._find(probes)[0] if is_found is None else np.logical_or(*np.split(is_found, 2))
+
+    def _probes(self, images: Sequence[Pixels] | Pixels) -> Floats:
+        """Return the vectors of the images, and then those of their mirror images."""
         squares = [fit(Image.fromarray(image), self._side) for image in images]
-        ovals = self._ovals([*squares, *(square[:, ::-1] for square in squares)])
-        similarity, rows = nearest(Embeddings.of(self._whitened(ovals)), self._faces)
-        plain, mirrored = similarity.reshape(2, len(squares))
-        closer = np.where(plain >= mirrored, rows[: len(squares)], rows[len(squares) :])
+        return self._whitened(self._ovals([*squares, *(square[:, ::-1] for square in squares)]))
+
+    def _find(self, probes: Floats) -> tuple[NDArray[np.bool_], Numbers]:
+        similarity, rows = nearest(Embeddings.of(probes), self._faces)
+        plain, mirrored = np.split(similarity, 2)
+        closer = np.where(plain >= mirrored, *np.split(rows, 2))
         return np.maximum(plain, mirrored) >= self._limit, closer % self._count
 
     def find_among_others(self, rows: Numbers) -> NDArray[np.bool_]:

@@ -6,7 +6,7 @@ image that fits it best, and their fine detail is compared. Only the same photog
 """
 
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import cv2
 import numpy as np
@@ -16,6 +16,9 @@ from PIL import Image
 
 from facechain.gan.real_faces.decode_image import Pixels, fit
 
+if TYPE_CHECKING:
+    from .gpu_search import GpuSearch
+
 Floats = NDArray[np.float32]
 
 BLOCK: Final = 256
@@ -24,6 +27,7 @@ SIDE: Final = 32
 MARGIN: Final = 3
 """The border of a real image that is left out, so that its copy can be shifted by this many pixels."""
 WINDOW: Final = SIDE - 2 * MARGIN
+SHIFTS: Final = 2 * MARGIN + 1
 CANDIDATES: Final = 32
 """How many real images are tried for an image, and again for its mirror image."""
 ZOOMS: Final = (0.92, 1, 1.09)
@@ -40,6 +44,8 @@ That raises the limit where all faces share a hard outline, such as an oval mask
 """
 SAMPLES: Final = 15
 """How many real images are compared with the others to find that typical correlation."""
+ROUNDING: Final = 2e-4
+"""More than a correlation can change by if it is computed together with other windows."""
 
 _AVERAGE: Final = np.full(WINDOW * WINDOW, WINDOW**-2, np.float32)
 """A product with this is the mean of a window, and much faster than `mean`."""
@@ -60,15 +66,41 @@ class MovedCopies:
         self._windows = np.stack([_window(image) for block in blocks for image in block])
         self._limit = self._measure_limit(views[0])
 
-    def find(self, images: Pixels) -> NDArray[np.bool_]:
+    def find(self, images: Pixels, gpu: GpuSearch | None = None) -> NDArray[np.bool_]:
         """Return for each image whether it, or its mirror image, is a copy."""
         found = np.zeros(len(images), np.bool_)
         for view in (images, images[:, :, ::-1]):
             for start in range(0, len(view), BLOCK):
-                similarities = self._embed(view[start : start + BLOCK]) @ self._vectors.T
-                for row, scores in enumerate(similarities, start):
+                block = view[start : start + BLOCK]
+                probes = self._embed(block)
+                if gpu is not None and (copies := self._find_with_gpu(block, probes, gpu)) is not None:
+                    found[start : start + BLOCK] |= copies
+                    continue
+                for row, scores in enumerate(probes @ self._vectors.T, start):
                     found[row] = found[row] or self._best_correlation(view[row], scores) >= self._limit
         return found
+
+    def _find_with_gpu(self, images: Pixels, probes: Floats, gpu: GpuSearch) -> list[bool] | None:
+        """Return for each image whether `_best_correlation` reaches the limit, or None if that is not certain.
+
+        The GPU cannot tell exactly which real images the CPU would try. So each fit that may be the best is aligned,
+        and all of them must agree.
+        """
+        if (neighbours := gpu.neighbours(probes, self._vectors, CANDIDATES)) is None:
+            return None
+        copies: list[bool] = []
+        for image, (rows, certain) in zip(images, neighbours, strict=True):
+            detail, windows = _detail(image), self._windows[rows]
+            rough = _rough_correlations(detail, windows)
+            best = float(rough[:certain].max(initial=ROUGH_MIN))
+            fits = np.flatnonzero(rough >= best - ROUNDING).tolist()
+            outcomes = {_aligned_correlation(detail, windows, number) >= self._limit for number in fits}
+            if best < ROUGH_MIN + ROUNDING:  # the CPU may align nothing
+                outcomes |= {False}
+            if len(outcomes) > 1:
+                return None
+            copies += outcomes
+        return copies
 
     def _measure_limit(self, real: Pixels) -> float:
         """Return the correlation from which an image is a copy. `real` is the first of the views."""
@@ -83,20 +115,26 @@ class MovedCopies:
         return float(np.clip(1 - COPY_DISTANCE * (1 - typical), ALIGNED_MIN, ALIGNED_MAX))
 
     def _best_correlation(self, image: Pixels, scores: Floats) -> float:
-        """Align an image with the real images that have the highest `scores`, and return its best correlation."""
+        """Align an image with the real images that have the highest `scores`, and return its best correlation.
+
+        It is 0 if none of them is worth aligning.
+        """
         count = min(CANDIDATES, len(scores))
         nearest = np.argpartition(scores, -count)[-count:]
-        return _aligned_correlation(_detail(image), self._windows[nearest])
+        detail, windows = _detail(image), self._windows[nearest]
+        rough = _rough_correlations(detail, windows)
+        return 0.0 if rough.max() < ROUGH_MIN else _aligned_correlation(detail, windows, int(rough.argmax()))
 
 
-def _aligned_correlation(detail: Floats, windows: NDArray[np.int8]) -> float:
-    """Return the correlation with the window that fits best, or 0 if none is worth aligning."""
+def _rough_correlations(detail: Floats, windows: NDArray[np.int8]) -> Floats:
+    """Return a row for each window, with its correlation at each zoom and shift."""
     zoomed = np.stack([_warped(detail, _warp(zoom, 0, 0), SIDE) for zoom in ZOOMS])
-    moved = sliding_window_view(zoomed, (WINDOW, WINDOW), axis=(1, 2))
-    correlations = _correlations(windows, moved)
-    if correlations.max() < ROUGH_MIN:
-        return 0.0
-    best, zoom, top, left = np.unravel_index(correlations.argmax(), (len(windows), *moved.shape[:3]))
+    return _correlations(windows, sliding_window_view(zoomed, (WINDOW, WINDOW), axis=(1, 2)))
+
+
+def _aligned_correlation(detail: Floats, windows: NDArray[np.int8], number: int) -> float:
+    """Align from the window, zoom and shift that have this `number` among the rough correlations."""
+    best, zoom, top, left = np.unravel_index(number, (len(windows), len(ZOOMS), SHIFTS, SHIFTS))
     window, start = windows[best].astype(np.float32), _warp(ZOOMS[zoom], int(left), int(top))
     until, everywhere = (
         (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 2e-3),

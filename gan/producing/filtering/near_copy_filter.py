@@ -6,7 +6,7 @@ thumbnails, in levels from 0 to 255. docs/benchmarks.md has the measured rates.
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,6 +18,9 @@ from facechain.gan.real_faces.decode_image import fit
 
 from . import moved_copies
 from .release_filter import BLOCK, Floats, ReferenceFilter, framing_facts, reference_digest
+
+if TYPE_CHECKING:
+    from .gpu_search import GpuSearch
 
 SIDE: Final = 16
 NEIGHBOUR_FLOOR: Final = 40.0
@@ -51,7 +54,7 @@ class NearCopyFilter(ReferenceFilter):
         if views[0].shape[1] >= moved_copies.SIDE:
             self._moved_copies = moved_copies.MovedCopies(self._embed, views)
 
-    def reaches_threshold(self, images: Pixels) -> NDArray[np.bool_]:
+    def reaches_threshold(self, images: Pixels, gpu: GpuSearch | None = None) -> NDArray[np.bool_]:
         found = [np.empty(0, np.bool_)]
         for start in range(0, len(images), BLOCK):
             distances = self._distances(self._thumbnails(images[start : start + BLOCK]))

@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -48,6 +48,9 @@ from .release_filter import (
     reference_digest,
     unnamed_caveat,
 )
+
+if TYPE_CHECKING:
+    from .gpu_search import GpuSearch
 
 COPY_SIDE: Final = 16
 """The size at which pixels are compared. It suffices to find a copy."""
@@ -219,7 +222,7 @@ class RecognizerFilter:
             is_copy=is_copy,
         )
 
-    def check(self, images: Pixels) -> FilterDecision:
+    def check(self, images: Pixels, gpu: GpuSearch | None = None) -> FilterDecision:
         return FilterDecision(accepted=~self.compare(images).is_match)
 
     def finds_by_pixels(self, images: Pixels) -> NDArray[np.bool_]:

@@ -15,7 +15,7 @@ import json
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
 import numpy as np
 from numpy.typing import NDArray
@@ -31,6 +31,9 @@ from facechain.gan.real_faces.training_files import Coverage
 
 from . import moved_copies
 from .inner_faces import InnerFaces
+
+if TYPE_CHECKING:
+    from .gpu_search import GpuSearch
 
 FEATURES = "within-class-whitened-pca"
 PLAIN_FEATURES = "whitened-pca"
@@ -85,8 +88,8 @@ class ReleaseFilter(Protocol):
     def name(self) -> str:
         """The filter's short name, which is recorded on the chain."""
 
-    def check(self, images: Pixels) -> FilterDecision:
-        """Decide which of the uint8 images (N, H, W, 3) may be released."""
+    def check(self, images: Pixels, gpu: GpuSearch | None = None) -> FilterDecision:
+        """Decide which of the uint8 images (N, H, W, 3) may be released. A `gpu` changes only the speed."""
 
     def facts(self) -> dict[str, object]:
         """Describe the filter. A batch's provenance has all of this except the `FILTER_MEASUREMENTS`."""
@@ -275,19 +278,26 @@ class ReferenceFilter:
         """Make the filter also reject copies of the faces in `views` that have another background."""
         self._inner_faces = InnerFaces.of([view.images for view in views], people_of(views[0]))
 
-    def reaches_threshold(self, images: Pixels) -> NDArray[np.bool_]:
+    def reaches_threshold(self, images: Pixels, gpu: GpuSearch | None = None) -> NDArray[np.bool_]:
         """Return for each image whether it resembles a real one as a whole, without being aligned with it."""
-        return self._nearest(images) >= self.calibration.threshold
+        found, threshold = [np.empty(0, np.bool_)], self.calibration.threshold
+        for start in range(0, len(images), BLOCK):
+            points = self._embedder.embed(images[start : start + BLOCK])
+            is_found = None if gpu is None else gpu.reaches(points, self._references, threshold)
+            found.append(
+                (points @ self._references.T).max(axis=1) >= threshold if is_found is None else is_found
+            )
+        return np.concatenate(found)
 
-    def finds_in_place(self, images: Pixels) -> NDArray[np.bool_]:
+    def finds_in_place(self, images: Pixels, gpu: GpuSearch | None = None) -> NDArray[np.bool_]:
         """Return for each image whether it is rejected as it is, either as a whole or for its inner face."""
-        is_found = self.reaches_threshold(images)
-        return is_found if self._inner_faces is None else is_found | self._inner_faces.find(images)[0]
+        is_found = self.reaches_threshold(images, gpu)
+        return is_found if self._inner_faces is None else is_found | self._inner_faces.are_copies(images, gpu)
 
-    def check(self, images: Pixels) -> FilterDecision:
-        accepted = ~self.finds_in_place(images)
+    def check(self, images: Pixels, gpu: GpuSearch | None = None) -> FilterDecision:
+        accepted = ~self.finds_in_place(images, gpu)
         if self._moved_copies is not None:
-            accepted[np.flatnonzero(accepted)] = ~self._moved_copies.find(images[accepted])
+            accepted[np.flatnonzero(accepted)] = ~self._moved_copies.find(images[accepted], gpu)
         return FilterDecision(accepted=accepted)
 
     def facts(self) -> dict[str, object]:
@@ -316,14 +326,6 @@ class ReferenceFilter:
         embedder = PixelEmbedder.fit(training)
         views = (training.images, training.images[:, :, ::-1])
         return embedder, np.concatenate([embedder.embed(images) for images in views])
-
-    def _nearest(self, images: Pixels) -> Floats:
-        """Return each image's highest cosine similarity to any training face."""
-        best = [np.empty(0, dtype=np.float32)]
-        for start in range(0, len(images), BLOCK):
-            points = self._embedder.embed(images[start : start + BLOCK])
-            best.append((points @ self._references.T).max(axis=1))
-        return np.concatenate(best)
 
     def _calibrate(self, held_out: FaceSet, target: float) -> FilterCalibration:
         probes = self._embedder.embed(held_out.images)

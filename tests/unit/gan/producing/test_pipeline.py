@@ -29,7 +29,7 @@ class RejectsEveryFourth:
     name, reference_digest, held_sets = "every-fourth", None, frozenset()
     framing_warning, coverage = None, Coverage()
 
-    def check(self, images):
+    def check(self, images, _gpu):
         return FilterDecision(accepted=np.arange(len(images)) % 4 != 1)
 
     def facts(self):

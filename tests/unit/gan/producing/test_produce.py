@@ -58,7 +58,7 @@ class DarkFilter:
     def __init__(self, level: float) -> None:
         self.level = level
 
-    def check(self, images: Pixels) -> FilterDecision:
+    def check(self, images: Pixels, _gpu: object = None) -> FilterDecision:
         return FilterDecision(accepted=images.mean(axis=(1, 2, 3)) <= self.level)
 
     def facts(self) -> dict[str, object]:

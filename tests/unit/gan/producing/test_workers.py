@@ -97,9 +97,9 @@ def test_the_filter_checks_several_micro_batches_at_once(tmp_path, monkeypatch):
     together = threading.Barrier(2, timeout=60)
 
     class Meeting(ReferenceFilter):
-        def _nearest(self, images):
+        def check(self, images, gpu):
             together.wait()
-            return super()._nearest(images)
+            return super().check(images, gpu)
 
     split = split_by_identity(made_faces(people=120, per_person=2), holdout_share=0.5)
     loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
