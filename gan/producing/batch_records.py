@@ -1,6 +1,7 @@
 """Writes all files of a batch folder other than its images: the records, the clusters, the labels and the card."""
 
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -85,23 +86,28 @@ def write_batch_records(
     """Complete a folder that has the `images`, and return its summary."""
     options, source, declared = producer.options, producer.source, producer.source.folder
     names, manifest = list(map(image_name, images.indices)), images.manifest()
-    write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
-    if source.real_faces:
-        label_sheets(folder / CLUSTERING_FOLDER)
-    remember_batch(producer, images, folder / CLUSTERING_FOLDER, shown_images(clustering))
     clusters = clustering.labels.tolist()
-    facts, published_labels = write_data_set(
-        folder,
-        images,
-        images_hash=sha256(manifest),
-        labels=clusters,
-        options=options,
-        source=source,
-        facts=_facts(producer, images, sha256(manifest), selection, clustering),
-        label_secret=producer.seeds.label_secret,
-        predicted=_write_expressions(producer, folder, images, names),
-        workers=workers,
-    )
+    with ThreadPoolExecutor(
+        1, "table"
+    ) as pool:  # it waits for the workers while this thread draws the charts
+        data_set = pool.submit(
+            write_data_set,
+            folder,
+            images,
+            images_hash=sha256(manifest),
+            labels=clusters,
+            options=options,
+            source=source,
+            facts=_facts(producer, images, sha256(manifest), selection, clustering),
+            label_secret=producer.seeds.label_secret,
+            predicted=_write_expressions(producer, folder, images, names),
+            workers=workers,
+        )
+        write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
+        if source.real_faces:
+            label_sheets(folder / CLUSTERING_FOLDER)
+        remember_batch(producer, images, folder / CLUSTERING_FOLDER, shown_images(clustering))
+    facts, published_labels = data_set.result()
     write_records(folder, images, manifest, labels=clusters, facts=facts)
     write_title(folder, options.title)
     name_of = declared.names.__getitem__ if declared else image_name

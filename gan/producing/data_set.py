@@ -130,9 +130,8 @@ def write_data_set(
     write_encoded_rows(folder, workers.map(_Rows.encode, table_rows.parts()))
     model = add_model_file(folder, generator) if options.publish_model and generator is not None else None
     facts = facts if model is None else _with_details(facts, model.details())
-    write_card(
-        folder, batch_card(images, images_hash, facts, source.stages, columns=columns, predicted=predicted)
-    )
+    card = batch_card(images, images_hash, facts, source.stages, columns=columns, predicted=predicted)
+    workers.call(partial(write_card, folder.absolute()), card)
     if not (columns and options.public):
         return facts, ()
     return _commit_to_labels(

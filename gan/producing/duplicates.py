@@ -23,7 +23,7 @@ FINE_SIDE = 8
 BLOCK = 512
 UNSORTED_MAX = 4_096
 """How many images are kept before all are sorted by their brightness again."""
-ROWS_AT_ONCE = 8
+ROWS_AT_ONCE = 16
 """How many new images of a similar brightness are compared with the sorted ones in one product."""
 ROUNDING = 1e-5
 """Relative tolerance on squared distances, so that float rounding cannot hide a pair of duplicates."""

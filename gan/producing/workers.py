@@ -69,6 +69,10 @@ class Workers:
                 chunks = self.watch(self._calls.map(work, chunks, here=place is Place.ANY_THREAD))
         return iter(chunks)
 
+    def call[ItemT, ResultT](self, work: Callable[[ItemT], ResultT], item: ItemT) -> ResultT:
+        """Return the result of `work` for one item, from a process of this machine."""
+        return self._calls.call(work, item)
+
     def map[ItemT, ResultT](
         self, work: Callable[[ItemT], ResultT], items: Iterable[ItemT]
     ) -> Iterator[ResultT]:

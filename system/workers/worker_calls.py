@@ -9,7 +9,7 @@ import pickle
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Buffer, Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Final, cast
@@ -96,7 +96,7 @@ class WorkerCalls:
         if self.has_workers:
             try:
                 with self._free:
-                    answer = self._pool.answer(pickle.dumps((function, argument)))
+                    answer = self._pool.answer(*_Pickled((function, argument)).parts)
                 return cast("ResultT", pickle.loads(answer))  # noqa: S301 - from this process's own worker
             except OSError, WorkerDiedError, WorkerStartError:
                 self._may_start = False
@@ -120,6 +120,17 @@ class WorkerCalls:
         """End the workers. Later calls run in this process."""
         self._may_start = False
         self._pool.close()
+
+
+class _Pickled:
+    """A pickle in parts. Large arrays stay where they are, whereas `pickle.dumps` would copy them under the GIL."""
+
+    def __init__(self, value: object) -> None:
+        self.parts: list[memoryview] = []
+        pickle.dump(value, self, pickle.HIGHEST_PROTOCOL)
+
+    def write(self, data: Buffer) -> None:
+        self.parts.append(pickle.PickleBuffer(data).raw())
 
 
 def _answer(request: bytes) -> bytes:

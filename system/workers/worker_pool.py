@@ -58,8 +58,8 @@ class WorkerPool:
         self._busy: set[subprocess.Popen[bytes]] = set()
         self._is_closed = False
 
-    def answer(self, request: bytes) -> bytes:
-        """Send a request to a worker, and wait for its answer.
+    def answer(self, *request: bytes | memoryview) -> bytes:
+        """Send a request to a worker, which receives its parts joined, and wait for the answer.
 
         Raises:
             OSError: no process can be started.
@@ -77,7 +77,7 @@ class WorkerPool:
             if is_new:
                 _exchange(process, self._setup)
                 is_new = False
-            answer, is_reusable = _exchange(process, request), True
+            answer, is_reusable = _exchange(process, *request), True
         except (EOFError, OSError) as error:
             with suppress(subprocess.TimeoutExpired):
                 process.wait(EXIT_SECONDS)
@@ -137,14 +137,15 @@ def _listen(requests: int, messages: queue.SimpleQueue[bytes]) -> None:
     os._exit(0)
 
 
-def _exchange(process: subprocess.Popen[bytes], message: bytes) -> bytes:
-    _send(cast("IO[bytes]", process.stdin), message)
+def _exchange(process: subprocess.Popen[bytes], *message: bytes | memoryview) -> bytes:
+    _send(cast("IO[bytes]", process.stdin), *message)
     return _receive(cast("IO[bytes]", process.stdout))
 
 
-def _send(pipe: IO[bytes], message: bytes) -> None:
-    pipe.write(LENGTH.pack(len(message)))
-    pipe.write(message)
+def _send(pipe: IO[bytes], *message: bytes | memoryview) -> None:
+    pipe.write(LENGTH.pack(sum(map(len, message))))
+    for part in message:
+        pipe.write(part)
     pipe.flush()
 
 

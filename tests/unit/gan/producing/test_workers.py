@@ -54,7 +54,9 @@ def test_workers_give_the_bytes_of_one_core(command, started, tmp_path, monkeypa
     skip_cluster_files(monkeypatch)
     words = [*command, f"--generator={generator}", "--count=5", "--seed=1", "--micro-batch=1"]
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
-    assert run([*words, f"--out={tmp_path}/two"]) == 0
+    with monkeypatch.context() as patch:
+        patch.setattr("facechain.gan.producing.data_set.ROWS_AT_ONCE", 2)
+        assert run([*words, f"--out={tmp_path}/two"]) == 0
     monkeypatch.setattr(workers, "usable_cores", lambda: 1)
     assert run([*words, f"--out={tmp_path}/one"]) == 0
     assert [process.returncode for process in started] == [-9, -9], "both work until the pool ends them"
@@ -77,6 +79,15 @@ def test_ctrl_c_ends_the_workers_and_a_dead_one_loses_no_image(started, tmp_path
     monkeypatch.setattr(workers, "usable_cores", lambda: 1)
     generate(tmp_path / "one")
     assert files_of(tmp_path / "two") == files_of(tmp_path / "one")
+
+
+def test_large_arrays_of_any_layout_reach_a_worker(started):
+    array = np.arange(2**16, dtype=np.float32).reshape(128, -1)
+    arrays = [array, array.T, array[:, ::2]]
+    with closing(worker_calls.WorkerCalls(2)) as calls:
+        assert all(map(np.array_equal, calls.call(list, arrays), arrays))
+        assert calls.has_workers
+    assert len(started) == 1
 
 
 def test_the_pool_keeps_the_order_and_reads_only_a_few_arguments_ahead():
