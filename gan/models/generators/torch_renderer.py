@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import nullcontext
 from copy import deepcopy
-from typing import Self, cast
+from typing import cast
 
 import numpy as np
 import torch
@@ -36,7 +36,9 @@ class TorchRenderer:
         self.facts = {"device": where.type, "torch": str(torch.__version__)}
 
     @classmethod
-    def of(cls, loaded: LoadedGenerator, device: Device | str, *, first_way: bool, micro_batch: int) -> Self:
+    def of(
+        cls, loaded: LoadedGenerator, device: Device | str, *, first_way: bool, micro_batch: int
+    ) -> TorchRenderer:
         """Return the renderer of a generator that facechain trained, which computes in float32.
 
         With `first_way`, it computes as some registered images were made: without the faster convolutions on a CPU,
@@ -44,7 +46,7 @@ class TorchRenderer:
         choose another device.
         """
 
-        def load(where: torch.device) -> Self:
+        def load(where: torch.device) -> TorchRenderer:
             module = loaded.module.cpu() if where.type == "cpu" else deepcopy(loaded.module).to(where)
             if where.type == "cpu" and not first_way:
                 use_fast_cpu_layers(module)

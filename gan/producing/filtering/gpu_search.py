@@ -81,7 +81,7 @@ class GpuSearch:
         if id(gallery) not in self._galleries:  # the entry keeps the array, so no other one gets its id
             self._galleries[id(gallery)] = gallery, torch.from_numpy(gallery).to(self._where)
         columns = self._galleries[id(gallery)][1].T
-        parts = torch.from_numpy(probes).to(self._where).split(max(1, SCORES_AT_ONCE // len(gallery)))
+        parts = torch.split(torch.from_numpy(probes).to(self._where), max(1, SCORES_AT_ONCE // len(gallery)))
         with full_precision(self._where):
             found = [torch.mm(part, columns).topk(count) for part in parts]
         scores, rows = (torch.cat(each).cpu().numpy() for each in zip(*found, strict=True))

@@ -85,7 +85,7 @@ def test_large_arrays_of_any_layout_reach_a_worker(started):
     array = np.arange(2**16, dtype=np.float32).reshape(128, -1)
     arrays = [array, array.T, array[:, ::2]]
     with closing(worker_calls.WorkerCalls(2)) as calls:
-        assert all(map(np.array_equal, calls.call(list, arrays), arrays))
+        assert all(map(np.array_equal, calls.call(list, arrays), arrays, strict=True))
         assert calls.has_workers
     assert len(started) == 1
 
