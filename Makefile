@@ -150,7 +150,8 @@ constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGE
 	  $(if $(PACKAGES),$(addprefix --upgrade-package=,$(PACKAGES)),--upgrade) pyproject.toml
 
 bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=NAME runs tests/bench/bench_NAME.py alone
-	@$(BENCHES) | { failed=''; while read -r name arguments; do \
+	@export XDG_DATA_HOME=$$(mktemp -d); trap 'rm -rf "$$XDG_DATA_HOME"' EXIT; \
+	$(BENCHES) | { failed=''; while read -r name arguments; do \
 	  echo "== $$name $$arguments" >&2; \
 	  if [ "$$name" = mark ]; then $(install_watermark_peer); fi; \
 	  PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null || failed="$$failed $$name"; \

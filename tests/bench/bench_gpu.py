@@ -173,7 +173,10 @@ def produce(name, images, place, code=None):
         "--no-submit",
         f"--out={place}/out",
     ]
-    environment = variables(code) | {"FACECHAIN_DATA_DIR": str(place / "data")}
+    environment = variables(code) | {
+        "FACECHAIN_DATA_DIR": str(place / "data"),
+        "XDG_DATA_HOME": str(place / "user"),
+    }
     with card_meter() as figures:
         subprocess.check_output([sys.executable, "-P", "-m", "facechain.cli", *words], env=environment)
     device = "cuda" if '"cuda"' in (place / "out/batch.json").read_text() else "cpu"

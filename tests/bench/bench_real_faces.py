@@ -1,13 +1,12 @@
 """Measures how the memory of real faces recognises copies, how often it is wrong, and what a look-up costs.
 
-python tests/bench/bench_real_faces.py FACES.zip [FOLDER_OF_GENERATED_FACES ...]
+PYTHONPATH=tests python tests/bench/bench_real_faces.py FACES.zip [FOLDER_OF_GENERATED_FACES ...]
 
 The faces of each folder are compared without the exemption for generated images.
 """
 
 import io
 import os
-import resource
 import subprocess
 import sys
 import tempfile
@@ -18,10 +17,12 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
+from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.media.pixels.perceptual_hashing import detailed_hashes, hamming
 from facechain.media.privacy.facts import Fact
 from facechain.media.privacy.image_hashes import ImageHashes
 from facechain.media.privacy.known_images import KnownImages
+from support.trial import children_seconds, trial_network
 
 KNOWN_FACES = 200_000
 LOOK_UPS = 500_000
@@ -89,17 +90,12 @@ def framings(faces):
         yield from filter(None, detailed_hashes(faces[:, top : top + side, left : left + side][:, :, ::step]))
 
 
-def submit_seconds(folder, home):
-    """Return the least processor time of a dry run, which does all of a submission's local checks."""
-
-    def once():
-        before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        command = [sys.executable, "-m", "facechain.cli", "submit", "--batch", folder, "--dry-run", "--yes"]
-        subprocess.run(command, env=os.environ | home, check=True, capture_output=True)
-        after = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-
-    return min(once() for _ in range(3))
+def submit_seconds(trial, folder, home):
+    """Return the processor time of a dry run, which does all of a submission's checks."""
+    before = children_seconds()
+    command = facechain_command("submit", "--batch", str(folder), "--dry-run", "--yes", *trial.options[:2])
+    subprocess.run(command, env=clean_environment() | home, check=True, capture_output=True)
+    return children_seconds() - before
 
 
 def costs(root, faces):
@@ -123,9 +119,11 @@ def costs(root, faces):
     others = [data for at, data in enumerate(others) if at not in refused][:BATCH_IMAGES]
     for number, data in enumerate(others):
         (batch / f"{number}.png").write_bytes(data)
-    for count, path in ((1, batch / "0.png"), (len(others), batch)):
-        without, with_faces = (submit_seconds(path, home) for home in (empty, full))
-        print(f"submit of {count:,}: {without:.2f} s, or {with_faces:.2f} s with those faces")
+    with trial_network(root / "network", 1) as trial:
+        for count, path in ((1, batch / "0.png"), (len(others), batch)):
+            rounds = [[submit_seconds(trial, path, home) for home in (empty, full)] for _ in range(3)]
+            without, with_faces = np.min(rounds, axis=0)
+            print(f"submit of {count:,}: {without:.2f} s, or {with_faces:.2f} s with those faces")
     stored = b"".join(filter(None, map(fingerprint, others)))
     subprocess.run([sys.executable, "-c", PEAK, str(LOOK_UPS)], input=stored, check=True)
 

@@ -41,7 +41,10 @@ class Checks:
     def __init__(self, folder, *, device, count):
         self.folder, self.device, self.count = folder, device, count
         self.data, self.trained = folder / "data", folder / "trained"
-        self.variables = clean_environment() | {"FACECHAIN_DATA_DIR": str(folder / "home")}
+        self.variables = clean_environment() | {
+            "FACECHAIN_DATA_DIR": str(folder / "home"),
+            "XDG_DATA_HOME": str(folder / "user"),
+        }
 
     def run(self, *words, launcher=None):
         """Run a command, and return the JSON objects that it prints."""
