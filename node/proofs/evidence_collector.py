@@ -150,7 +150,7 @@ class _EvidenceCollector:
         batch = self._statement(place.place)
         payload = batch.decode_payload()
         if not isinstance(payload, ImageBatch) or place.record >= len(payload.records):
-            raise EvidenceUnavailable(f"the image records of block {place.height}")
+            raise EvidenceUnavailable(f"a record that it needs from block {place.height}")
         proof = self._proof(place.place, Statement(batch.header_bytes, batch.signature, b""))
         sealed = self.blocks[place.height].sealed
         record = payload.records[place.record]

@@ -53,7 +53,7 @@ class ProofFiles:
         """Return the file of `prove` in pieces, of which the large ones are the same for other images of the batch."""
         opened = self._batches.open(chain, place.place)
         if opened is None or place.record >= len(opened.records):
-            raise EvidenceUnavailable(f"the image records of block {place.height}")
+            raise EvidenceUnavailable(f"a record that it needs from block {place.height}")
         assembled = self._assemble(chain, opened, place.record, linked=linked)
         if assembled is not None:
             return assembled
