@@ -91,6 +91,8 @@ def create_folder(folder: Path, registration: FolderRegistration, name: str) -> 
                 write_registration(scratch / folder.name, registration, name)
                 (scratch / folder.name).rename(folder)
             sync_folder(folder.parent)
+            # `rclone mount` sometimes keeps the old path of a file that was closed just before its folder moved.
+            write_registration(folder, registration, name)
     make_folders(folder)
 
 
