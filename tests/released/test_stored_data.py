@@ -10,7 +10,7 @@ import pytest
 
 from released import check
 from released.records import RELEASES, read_record
-from support.warm_start import warm_facechain
+from support.warm_start import FILE_ARGUMENT, REAL_PROGRAM, warm_facechain
 
 RECORDED = {"verdict": "verified", "claims": [{"height": 4}]}
 OFFLINE = {"no_proxy": "*", "RES_OPTIONS": "attempts:0", "SYSTEMD_NSS_RESOLVE_NETWORK": "0"}
@@ -21,8 +21,9 @@ OFFLINE = {"no_proxy": "*", "RES_OPTIONS": "attempts:0", "SYSTEMD_NSS_RESOLVE_NE
 @pytest.mark.parametrize("release", RELEASES)
 def test_every_recorded_answer_is_given(environment: Path, release: str) -> None:
     program = warm_facechain() if environment == Path(sys.prefix) else environment / "bin" / "facechain"
+    is_warm = environment == Path(sys.prefix) and program != REAL_PROGRAM
     done = subprocess.run(
-        [sys.executable, check.__file__, RELEASES[release], program],
+        [sys.executable, check.__file__, RELEASES[release], program, *([FILE_ARGUMENT] if is_warm else [])],
         env=os.environ | OFFLINE,
         capture_output=True,
         text=True,
