@@ -68,36 +68,10 @@ help: ## list the targets
 demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on this machine
 	@$(BIN)/facechain demo $(ARGS)
 
-test: $(VENV)/.dev ## all tests but those of test-long, on all cores
-	@marks='not gpu$(if $(MARKS), and ($(MARKS)))'; \
-	if ! command -v chromium chromium-browser google-chrome >/dev/null; then \
-	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
-	  marks="$$marks and not browser"; \
-	fi; \
-	command -v tinyproxy >/dev/null || echo 'make test: no tinyproxy found, so the tests through a proxy are skipped (install: apt-get install tinyproxy-bin)' >&2; \
-	if ! command -v weed >/dev/null; then \
-	  echo 'make test: no SeaweedFS found, so the tests against an S3 server are left out (install: micromamba install -c conda-forge seaweedfs)' >&2; \
-	  marks="$$marks and not s3"; \
-	fi; \
-	if ! command -v softhsm2-util >/dev/null || ! command -v pkcs11-tool >/dev/null; then \
-	  echo 'make test: no SoftHSM or no pkcs11-tool found, so the tests with keys in an HSM are left out (install: apt-get install softhsm2 opensc)' >&2; \
-	  marks="$$marks and not hsm"; \
-	fi; \
-	if ! strace -qq -o /dev/null true 2>/dev/null; then \
-	  echo 'make test: no strace that may trace, so the tests of failing system calls are left out (install: apt-get install strace)' >&2; \
-	  marks="$$marks and not strace"; \
-	fi; \
-	if ! unshare --net --mount sh -c 'ip link add fc-a type veth peer name fc-b && iptables -n -L' >/dev/null 2>&1; then \
-	  echo 'make test: no right to make network namespaces, or no iproute2 or iptables, so the tests on hosts of their own are left out (as root: apt-get install iproute2 iptables)' >&2; \
-	  marks="$$marks and not netns"; \
-	fi; \
-	if ! unshare --net --mount --pid --fork --mount-proc sh -c 'ip link set lo up && mount -t tmpfs probe /tmp && mke2fs -q -t ext4 /tmp/disk 8M && mkdir /tmp/top && mount -o loop /tmp/disk /tmp/top' >/dev/null 2>&1; then \
-	  echo 'make test: no right to mount a loop device, or no e2fsprogs or iproute2, so the power cuts are left out (as root: apt-get install e2fsprogs iproute2)' >&2; \
-	  marks="$$marks and not power"; \
-	fi; \
-	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" $(if $(TIMES),-p support.processor_times --durations=15 --durations-min=2) $(addprefix --ignore=,$(IGNORED)) $(ARGS)
+test: $(VENV)/.dev ## all tests but those of test-long, on all cores; it skips what this machine can't run, and says why
+	@$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m 'not gpu$(if $(MARKS), and ($(MARKS)))' $(if $(TIMES),-p support.processor_times --durations=15 --durations-min=2) $(addprefix --ignore=,$(IGNORED)) $(ARGS)
 
-test-long: ## the longest end-to-end tests: the files in tests/long_files.txt
+test-long: ## Ray, the research code and rarely changed tools: the files in tests/long_files.txt
 	@$(MAKE) test IGNORED= ARGS='$(call listed,tests/long_files.txt) '"$${ARGS:-}"
 
 test-most: IGNORED += $(call listed,tests/expensive_files.txt)
@@ -106,7 +80,7 @@ test-most: test ## nine tests in ten: make test without the files in tests/expen
 test-fast: $(VENV)/.test ## the README's story on real nodes, and most unit tests; needs no PyTorch and no root
 	@trap 'echo "$(LEFT_OUT)"' EXIT; \
 	$(BIN)/pytest -q -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \
-	  $(README_STORY) tests/unit --ignore=tests/unit/gan $(ARGS)
+	  $(README_STORY) tests/unit $(addprefix --ignore=,tests/unit/gan $(IGNORED)) $(ARGS)
 
 docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the build
 	@$(BIN)/python -m sphinx --quiet --fresh-env --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs

@@ -18,7 +18,7 @@ from facechain.cli.main import _GC_THRESHOLDS
 from facechain.client.auditing.trust import cut_off
 from facechain.node.keys import pkcs8
 from facechain.system.data_dir import DataDir, default_data_dir
-from support import hung_processes, light_installation, run_report
+from support import hung_processes, light_installation, machine_needs, run_report
 from support.computed_once import compute_once
 from support.warm_start import use_real_program, warm_facechain
 
@@ -85,7 +85,7 @@ def pytest_configure(config: pytest.Config) -> None:
     Such a shell has its children ignore SIGINT, and they hand that on to their own.
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    for plugin in (hung_processes, run_report):
+    for plugin in (hung_processes, machine_needs, run_report):
         config.pluginmanager.register(plugin)
     if light_installation.is_light() and not config.pluginmanager.is_registered(light_installation):
         config.pluginmanager.register(light_installation)

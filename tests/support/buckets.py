@@ -1,7 +1,6 @@
 """Fixtures and steps for tests that keep files in a bucket of a real S3 server."""
 
 import secrets
-import shutil
 from functools import cache
 from types import SimpleNamespace
 
@@ -14,7 +13,7 @@ from facechain.node.image_store.storage.uploaded import UploadedFiles
 from .pictures import make_picture
 from .s3_server import environment, s3_server
 
-NEEDS_S3 = [pytest.mark.s3, pytest.mark.skipif(not shutil.which("weed"), reason="needs SeaweedFS")]
+NEEDS_S3 = pytest.mark.s3
 ONE, TWO, THREE = (make_picture(number) for number in range(3))
 
 

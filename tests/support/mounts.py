@@ -20,8 +20,10 @@ COMMANDS = {
 @contextmanager
 def fuse_mount(kind, parent: Path):
     """Show the folder `below` in `parent` as `share`. Skip the test where that is not possible."""
-    if not shutil.which(kind) or not shutil.which("fusermount3") or not os.access("/dev/fuse", os.W_OK):
-        pytest.skip(f"this needs {kind} and the right to use FUSE")
+    if not shutil.which(kind) or not shutil.which("fusermount3"):
+        pytest.skip(f"{kind} or fusermount3 is not installed")
+    if not os.access("/dev/fuse", os.W_OK):
+        pytest.skip("no right to use FUSE")
     below, share = parent / "below", parent / "share"
     for folder in (below, share):
         folder.mkdir(exist_ok=True)
@@ -31,7 +33,7 @@ def fuse_mount(kind, parent: Path):
                 lambda: share.is_mount() or server.poll() is not None, seconds=60, what=f"{kind} has mounted"
             )
             if not share.is_mount():
-                pytest.skip(f"{kind} may not mount here")
+                pytest.skip(f"no right to mount with {kind}")
             yield share
         finally:
             subprocess.run(["fusermount3", "-uz", share], check=False, capture_output=True)

@@ -8,6 +8,10 @@ ERROR_LINES_MAX = 8
 """How much of an error is shown at once. pytest prints the whole traceback at the end."""
 
 
+def reason_of(skipped: pytest.TestReport | pytest.CollectReport) -> str:
+    return skipped.longrepr[2].removeprefix("Skipped: ").partition("\n")[0]
+
+
 class RunReport:
     def __init__(self, terminal: pytest.TerminalReporter) -> None:
         self._terminal = terminal
@@ -24,10 +28,7 @@ class RunReport:
 
     def pytest_terminal_summary(self) -> None:
         skipped = self._terminal.stats.get("skipped", ())
-        reasons = Counter(
-            report.longrepr[2].removeprefix("Skipped: ").partition("\n")[0] for report in skipped
-        )
-        for reason, count in reasons.most_common():
+        for reason, count in Counter(map(reason_of, skipped)).most_common():
             self._terminal.line(f"skipped {count}: {reason:.200}")
 
 

@@ -73,3 +73,48 @@ def test_a_failure_is_named_before_later_tests_run(output):
 
 def test_skipped_tests_are_summed_up_by_reason(output):
     assert "skipped 3: a program is missing" in output
+
+
+SKIPS = """
+import pytest
+
+@pytest.mark.{marker}
+def test_one():
+    pytest.skip({reason!r})
+
+def test_two():
+    pass
+"""
+
+
+@pytest.mark.parametrize(
+    "marker, reason, options, named",
+    [
+        ("slow", "no right to use FUSE", (), None),
+        (
+            "slow",
+            "zsh is not installed",
+            ("-pxdist.plugin", "-n1"),
+            "test_sample.py::test_one: zsh is not installed",
+        ),
+        ("browser", "no right to use FUSE", (), "chromium is not installed (apt-get install chromium)"),
+        ("slow", "no right to use FUSE", ("-m", "not slow"), "deselected by markexpr: not slow"),
+    ],
+)
+def test_continuous_integration_fails_for_what_the_list_does_not_allow(
+    tmp_path, marker, reason, options, named
+):
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests" / "test_sample.py").write_text(SKIPS.format(marker=marker, reason=reason))
+    variables = {
+        "PYTHONPATH": str(Path(__file__).parents[1]),
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        "PATH": "",
+    }
+    command = [sys.executable, "-m", "pytest", "-psupport.allowed_skips", "-psupport.machine_needs", *options]
+    done = subprocess.run(
+        command, cwd=tmp_path, env=os.environ | variables, capture_output=True, text=True, check=False
+    )
+    assert "1 passed" in done.stdout
+    assert done.returncode == (0 if named is None else 1)
+    assert named in done.stdout if named else "Left out" not in done.stdout

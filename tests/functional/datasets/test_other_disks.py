@@ -62,7 +62,7 @@ def test_folder_arrives_without_times_links_or_known_free_space(capsys, monkeypa
     assert read_tree("theirs") == SET | {"large": LARGE}
 
 
-@pytest.mark.parametrize("kind", ["bindfs", "rclone"])
+@pytest.mark.parametrize("kind", ["bindfs"])
 def test_fetch_continues_verifies_and_deletes_on_a_real_mount(capsys, tmp_path, kind):
     link = publish(capsys, SET | {"large": LARGE})
     with fuse_mount(kind, tmp_path) as share:

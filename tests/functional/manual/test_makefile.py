@@ -51,7 +51,7 @@ def test_the_long_tests_are_exactly_those_that_make_test_skips(arguments: list[s
 
     skipped = re.findall(r"--ignore=(\S+)", pytest_line("test"))
     assert skipped
-    assert [name for name in skipped if not (ROOT / name).is_file()] == []
+    assert [name for name in skipped if not (ROOT / name).exists()] == []
     assert re.findall(r"\S*tests/\S+", pytest_line("test-long")) == skipped
 
 

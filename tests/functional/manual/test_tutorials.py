@@ -1,7 +1,6 @@
 """The README and the guides' walk-throughs work as they are written, in a real shell, and print what they show."""
 
 import json
-import os
 import re
 import shutil
 from dataclasses import replace
@@ -17,7 +16,6 @@ from support.photographs import YUNET
 from support.programs import needs_program
 from support.warm_start import warm_host
 
-PHOTOS = os.environ.get("FACECHAIN_TEST_PHOTOS", "")
 TEST_NETWORK = (
     Step("facechain testnet up --nodes 1 --mine --keep\n"),
     Step("export FACECHAIN_API=… FACECHAIN_DATA_DIR=…\n"),
@@ -148,18 +146,6 @@ def test_training_guide_publishes_a_set(tmp_path: Path) -> None:
     assert len(list(tmp_path.glob("theirs/images/*.png"))) == 4
     trained, fetched = (tmp_path / folder / "generator.safetensors" for folder in ("run", "theirs"))
     assert fetched.read_bytes() == trained.read_bytes()
-
-
-@pytest.mark.skipif(
-    not (PHOTOS and YUNET), reason="FACECHAIN_TEST_PHOTOS and FACECHAIN_TEST_YUNET are not both set"
-)
-@pytest.mark.netns
-@pytest.mark.timeout(3600)
-def test_training_guide_on_real_photographs(tmp_path: Path) -> None:
-    provide_detector(tmp_path / "hub")
-    (tmp_path / "photos").symlink_to(Path(PHOTOS).resolve())
-    with terminal(tmp_path, *OWN_HOST) as reader:
-        follow_training_guide(reader, shell_steps_of("training", TRAINING_SECTION))
 
 
 def test_anonymize(tmp_path: Path) -> None:

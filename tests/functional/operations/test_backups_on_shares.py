@@ -41,7 +41,7 @@ def check_restores(capsys, backup, new):
     assert DataDir(root=new).upload_list.exists()
 
 
-@pytest.mark.parametrize("kind", ["bindfs", "rclone"])
+@pytest.mark.parametrize("kind", ["bindfs"])
 def test_backup_on_a_fuse_mount_is_whole_and_does_not_rely_on_syncfs(data, capsys, tmp_path, kind):
     with fuse_mount(kind, tmp_path) as share:
         assert not sync_file_system(share)

@@ -66,7 +66,7 @@ def test_a_job_warning_stops_training_unless_it_is_ignored(number, is_ignored):
 def test_sigterm_ends_a_command_that_is_process_1():
     first_process = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if shutil.which("unshare") is None or subprocess.run([*first_process, "true"], check=False).returncode:
-        pytest.skip("this machine allows no namespace for process ids")
+        pytest.skip("no right to make a namespace for process ids")
     program = (
         "import signal; from facechain.cli import main; "
         "main.run = lambda: signal.raise_signal(signal.SIGTERM) or 0; main.main()"
