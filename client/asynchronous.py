@@ -57,8 +57,8 @@ if TYPE_CHECKING:
     from facechain.client.base.responses import NodeStatus, StatementStatus
     from facechain.client.compliance.report import Compliance
     from facechain.client.fetching.results import FetchedBatch
+    from facechain.client.submitting.batch_plan import BatchPlan
     from facechain.client.submitting.delivery import Progress
-    from facechain.client.submitting.planning import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.removals.erasure import ErasureReceipt
     from facechain.client.submitting.resending import ResumedBatch
@@ -616,17 +616,18 @@ class AsyncNodeClient:
         attach: Sequence[str] = (),
         register: Sequence[str] = (),
         disclose: Iterable[str] = (),
+        publish_labels: bool = False,
         author: bytes | None = None,
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
-        The plan includes a warning if the daily quota would delay the batch. To count what the signing key
-        has already used today, pass its public key as `author`. If the files would be uploaded, the images'
-        hashes are also sent to the node, to check whether an earlier erasure blocks them.
+        It raises the errors of `submit`, and lists the questions in the plan. Pass the public key that will sign as
+        `author`, or the plan names the checks that need it as `unchecked`. The images' hashes are sent to the node,
+        which knows about earlier registrations and erasures.
         """
-        from facechain.client.submitting.inheritance import read_version
-        from facechain.client.submitting.likely_mistakes import likely_mistakes
-        from facechain.client.submitting.planning import plan_batch, read_request
+        from facechain.client.submitting.batch_plan import plan_of
+        from facechain.client.submitting.planning import read_request
+        from facechain.client.submitting.prepare import prepare
 
         request = SubmitRequest(
             images=Path(images) if isinstance(images, os.PathLike) else images,
@@ -646,14 +647,14 @@ class AsyncNodeClient:
             network=self._trusted,
             data_dir=self._kept_files(),
             author=author or b"",
+            is_dry_run=True,
+            publish_labels=publish_labels,
             disclose=read_disclosures(disclose, UsageError),
         )
-        folder, request = await read_version(
+        prepared = await prepare(
             self.api, self._outbox(), request, lambda given: in_thread(read_request, given, lambda *_: None)
         )
-        plan = await plan_batch(self.api, self._outbox(), folder, request, self.api.genesis)
-        mistakes = await likely_mistakes(self.api, self._outbox(), folder, request)
-        return plan.with_mistakes(mistake.warning for mistake in mistakes)
+        return await plan_of(prepared, await self.api.genesis())
 
     async def resume(
         self,

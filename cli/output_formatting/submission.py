@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
-    from facechain.client.submitting.planning import BatchPlan
+    from facechain.client.submitting.batch_plan import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.request import SubmitRequest
     from facechain.media.dataset.file_list import FolderSummary
@@ -117,6 +117,11 @@ def plan_lines(
     if plan.folder is not None:
         summary = public_folder_rows(plan.folder, is_uploaded=request.upload)
         rows += [row for row in summary if row[0] not in {name for name, _ in listed}]
+    if plan.published_labels:
+        rows.append(("labels", f"these columns become public: {', '.join(plan.published_labels)}"))
+    if plan.questions and not request.yes:
+        rows.append(("asks", f"about {len(plan.questions)} of the warnings, so a script needs --yes"))
+    rows += [("not checked", subject) for subject in plan.unchecked]
     if verbose:
         rows += _plan_details(plan)
     word = "PUBLISH" if is_public and request.upload else "REGISTER"

@@ -57,10 +57,9 @@ from facechain.consensus.base.steps import Command, Step
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.likely_mistakes import LikelyMistake
-    from facechain.client.submitting.planning import BatchPlan
+    from facechain.client.submitting.batch_plan import BatchPlan
+    from facechain.client.submitting.checks.submission import Submission
     from facechain.client.submitting.receipts import SubmissionReceipt
-    from facechain.consensus.params import Genesis
 
 
 @click.command(
@@ -240,7 +239,7 @@ def submit(
 
         resume_all(target, wait=wait, key=key, disclose=request.disclose, as_json=as_json, verbose=verbose)
     elif dry_run:
-        request = for_target(replace(request, author=_author(key, target)), target)
+        request = for_target(replace(request, author=_author(key, target), is_dry_run=True), target)
         with advising_commands():
             _dry_run(request, target, as_json=as_json, verbose=verbose)
     else:
@@ -332,10 +331,10 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
 
     With the data directory's genesis, it needs neither a valid address nor a valid token.
     """
+    from facechain.client.submitting.batch_plan import plan_of
     from facechain.client.submitting.checks.fixed_details import author_name
-    from facechain.client.submitting.inheritance import read_version
-    from facechain.client.submitting.likely_mistakes import likely_mistakes
-    from facechain.client.submitting.planning import plan_batch, read_request
+    from facechain.client.submitting.planning import read_request
+    from facechain.client.submitting.prepare import prepare
     from facechain.node.settings.genesis_file import read_genesis
 
     def read(completed: SubmitRequest) -> BatchFolder:
@@ -345,27 +344,22 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
         return folder
 
     run_blocking = in_this_thread()
-    outbox, genesis_file = target.outbox, target.data_dir.genesis_file
-    mistakes: list[LikelyMistake] = []
 
-    async def check(client: NodeApi | None) -> tuple[BatchPlan, BatchFolder, str | None]:
-        async def genesis() -> Genesis:
-            return (
-                await client.genesis() if client and request.network is None else read_genesis(genesis_file)
-            )
+    async def check(client: NodeApi | None) -> tuple[BatchPlan, Submission, str | None]:
+        batch = await prepare(client, target.outbox, request, partial(run_blocking, read))
+        is_unknown = request.network is None
+        genesis = (
+            await client.genesis() if client and is_unknown else read_genesis(target.data_dir.genesis_file)
+        )
+        name = await author_name(batch.client, request.author) if batch.client and request.author else None
+        return await plan_of(batch, genesis), batch, name
 
-        folder, completed = await read_version(client, outbox, request, partial(run_blocking, read))
-        plan = await plan_batch(client, outbox, folder, completed, genesis)
-        mistakes.extend(() if client is None else await likely_mistakes(client, outbox, folder, completed))
-        plan = plan.with_mistakes(mistake.warning for mistake in mistakes)
-        return plan, folder, await author_name(client, request.author) if client and request.author else None
-
-    plan, folder, name = _with_optional_node(target, check, needs_node=request.network is None)
+    plan, batch, name = _with_optional_node(target, check, needs_node=request.network is None)
     for warning in dict.fromkeys((*plan.warnings, *plan.likely_mistakes)):
         say_warning(warning)
-    if safer := meant_command(mistakes, folder):
+    if safer := meant_command(batch.mistakes, batch.folder):
         say(safer)
-    return plan, folder, name
+    return plan, batch.folder, name
 
 
 def _with_optional_node[T](

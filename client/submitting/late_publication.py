@@ -5,7 +5,7 @@ which passes the whole gate.
 """
 
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -29,6 +29,14 @@ if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Outbox
 
     from .request import SubmitRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PendingLabels:
+    """The author's columns that a submission publishes, and the files that it must write into the folder for that."""
+
+    columns: tuple[str, ...] = ()
+    files: dict[Path, bytes] = field(default_factory=dict)
 
 
 def as_published(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> BatchFolder:
@@ -68,8 +76,10 @@ def as_published(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) ->
     return _with_registered_details(outbox, replace(folder, public=True, seed=seed), request.network)
 
 
-def with_published_labels(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> BatchFolder:
-    """Write the author's own labels into the folder, for the node to serve. Return the batch that records them."""
+def with_published_labels(
+    outbox: Outbox, folder: BatchFolder, request: SubmitRequest
+) -> tuple[BatchFolder, PendingLabels]:
+    """Return the batch that records the author's own labels, and the files from which the node would serve them."""
     rows = {image_stem(row): row for row in read_metadata(folder.path)}
     rows = {stem: rows.get(stem, {FILE_NAME: name}) for name in folder.names if (stem := Path(name).stem)}
     derived = {FILE_NAME, CLUSTER}
@@ -80,16 +90,24 @@ def with_published_labels(outbox: Outbox, folder: BatchFolder, request: SubmitRe
             )
     names = dict.fromkeys(name for row in rows.values() for name in row if name not in derived)
     if not names:
-        return folder
+        return folder, PendingLabels()
 
     def encode(salt: bytes) -> tuple[tuple[str, ...], bytes]:
         columns = {name: [row.get(name) for row in rows.values()] for name in names}
         labels = PublishedLabels.of(list(rows), columns, salt)
         return labels.columns, labels.encode()
 
-    salted_by = (_seeds(outbox, request).label_secret(), folder.manifest_hash)
-    details, _ = commit_to_labels(folder.path, rows.values(), list(names), salted_by, encode)
-    return with_details(folder, details, option="--publish-labels")
+    salted_by = (
+        _seeds(outbox, request).label_secret(may_create=not request.is_dry_run),
+        folder.manifest_hash,
+    )
+    files: dict[Path, bytes] = {}
+    details, columns = commit_to_labels(
+        folder.path, rows.values(), list(names), salted_by, encode, write=files.__setitem__
+    )
+    return with_details(folder, details, option="--publish-labels"), PendingLabels(
+        columns=columns, files=files
+    )
 
 
 def _seeds(outbox: Outbox, request: SubmitRequest) -> SeedStore:

@@ -1,8 +1,7 @@
 """Detects an author's likely mistakes before a batch is signed, because a registration cannot be undone.
 
 Some need the author's yes, and the others are only noted. What is private is not asked about: the gate refuses it.
-These checks only guard against the author's own mistakes. They therefore trust the node's answers,
-and are skipped if the node does not answer.
+These checks only guard against the author's own mistakes, so they trust the node's answers. `all_checks` lists them.
 """
 
 import glob
@@ -11,7 +10,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
@@ -24,7 +23,6 @@ from facechain.client.batch.published_folder import matching_names
 from facechain.client.submitting.checks.earlier_claims import still_claimed
 from facechain.client.submitting.checks.erased_pixels import erased_warnings
 from facechain.client.submitting.checks.withdrawn_models import earlier_stages, known_stages
-from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
 from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
 from facechain.consensus.audit.combine_registrations import Result
@@ -51,15 +49,14 @@ from facechain.media.privacy.rules import Finding
 from facechain.system.errors import FileRejected
 
 from .batch_parts import all_parts, registered_records, stage_details
-from .planning import draft_batch
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+    from facechain.client.submitting.checks.submission import Submission
+    from facechain.client.submitting.outbox.store import Draft, OutboxBatch
 
     from .replaced_version import EarlierVersion
-    from .request import SubmitRequest
 
 IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
@@ -86,73 +83,65 @@ class LikelyMistake:
     """Whether the batch needs a yes. Otherwise going on harms nobody, and the warning only informs."""
 
 
-async def likely_mistakes(
-    client: NodeApi,
-    outbox: Outbox,
-    folder: BatchFolder,
-    request: SubmitRequest,
-    candidate: Candidate | None = None,
-) -> list[LikelyMistake]:
-    """Return the likely mistakes of a batch that is about to be signed. One that is signed already has none."""
-    found = _unprovable_portraits(folder)  # as it was read, because the draft adds stages
-    folder, draft = await in_thread(draft_batch, outbox, folder, request)
-    judged = candidate or Candidate.of(client, outbox, folder, draft, request.data_dir)
-    erased: list[str] = []
-    with suppress(ClientError):
-        erased = erased_warnings(await judged.erasures(), is_key_known=bool(draft.author))
-        if draft.replaces and not erased:
-            erased = await _all_withdrawn(client, judged)
-    of_stages = [
-        *await in_thread(_declared_photographs, folder),
-        *few_faces_mistakes(await in_thread(lambda: judged.verdict)),
-        *await _name_mistakes(client, outbox, draft),
-    ]
-    needs_all_checks = bool(erased or folder.image_groups or draft.replaces)
-    saved = await in_thread(_signed_batches, outbox, judged)
-    of_stages += await _uploads_kept_files(client, folder, draft, saved)
-    same = [earlier for _, earlier in saved if _is_same(draft, earlier)]
-    repeated = [earlier for earlier in same if _shows_as_much(earlier, draft)]
-    of_files = [*(LikelyMistake(warning=warning) for warning in erased), *of_stages]
-    if repeated:  # another key does sign anew
-        return [] if any(earlier.author == draft.author for earlier in repeated) else of_files
-    if not needs_all_checks:
-        return of_stages
-    found += of_files
-    if same:
-        return found
-    with suppress(ClientError):
-        if request.earlier is not None:
-            found += await _version_mistakes(client, folder, draft, request, request.earlier)
-        elif link := await _earlier_link(client, folder, draft, saved):
-            warning = (
-                f"this folder was published before, as {link}. Without --replaces, that link will not point "
-                "readers to this batch, and withdrawing the earlier batch will withdraw the images they "
-                "share from both"
-            )
-            found.append(
-                LikelyMistake(warning=warning, options=(("--replaces", link),), is_asked_about=False)
-            )
-    is_advised = any(name == "--attach" for mistake in found for name, _ in mistake.options)
-    if is_advised or len(folder.image_groups) <= 1:
-        return found
-    if request.register:
-        return [*await in_thread(_names_found_elsewhere, folder, request.register), *found]
-    if request.attach and not await in_thread(_has_new_group, folder, request.earlier):
-        return found
-    return [await in_thread(_unlike_groups, folder), *found]
-
-
-async def _all_withdrawn(client: NodeApi, candidate: Candidate) -> list[str]:
-    """Return a warning if every image is withdrawn. Its oldest registration decides, so a new one changes nothing."""
-    statuses = (await candidate.statuses(client))[: len(candidate.images)]
-    if any(status.result != Result.WITHDRAWN for status in statuses):
+async def erased_files(batch: Submission) -> list[LikelyMistake]:
+    if batch.draft.publication is not Publication.PUBLISHED and not batch.draft.is_encrypted:
         return []
-    return [
-        (
-            "every image of this version is withdrawn, and registering it again does not make it valid. "
-            "Ask the administrators to reinstate the images first"
-        )
-    ]
+    _ = batch.node
+    warnings = erased_warnings(await batch.candidate.erasures(), is_key_known=bool(batch.draft.author))
+    return [LikelyMistake(warning=warning) for warning in warnings]
+
+
+async def all_withdrawn(batch: Submission) -> list[LikelyMistake]:
+    """Ask if every image of a version is withdrawn. Its oldest registration decides, so a new one changes nothing."""
+    if batch.draft.replaces is None:
+        return []
+    statuses = (await batch.candidate.statuses(batch.node))[: len(batch.candidate.images)]
+    if any(status.result != Result.WITHDRAWN for status in statuses) or any(await batch.candidate.erasures()):
+        return []
+    warning = (
+        "every image of this version is withdrawn, and registering it again does not make it valid. "
+        "Ask the administrators to reinstate the images first"
+    )
+    return [LikelyMistake(warning=warning)]
+
+
+async def published_before(batch: Submission) -> list[LikelyMistake]:
+    """Warn if the author has published this folder before, and does not replace that version."""
+    folder, draft = batch.folder, batch.draft
+    if (
+        batch.same or batch.request.earlier is not None or not folder.image_groups
+    ):  # a produced one never changes
+        return []
+    part = await in_thread(_saved_from_same_folder, folder, draft, batch.signed)
+    if part is None and draft.file_list is not None and batch.key:
+        part = await _registered_with_same_images(batch.node, folder, draft)
+    if part is None:
+        return []
+    try:
+        await batch.node.statement(part)
+    except NotFoundError:  # a batch that the node has lost cannot be replaced
+        return []
+    newest = await newer_version(batch.node, part)
+    link = str(await batch_link(batch.node, part)) if newest is None else newest.link
+    warning = (
+        f"this folder was published before, as {link}. Without --replaces, that link will not point "
+        "readers to this batch, and withdrawing the earlier batch will withdraw the images they "
+        "share from both"
+    )
+    return [LikelyMistake(warning=warning, options=(("--replaces", link),), is_asked_about=False)]
+
+
+async def unlike_groups(batch: Submission) -> list[LikelyMistake]:
+    """Ask about dissimilar groups of images, unless the author has chosen among them or is already advised to."""
+    folder, request = batch.folder, batch.request
+    is_advised = any(name == "--attach" for mistake in batch.mistakes for name, _ in mistake.options)
+    if batch.same or is_advised or len(folder.image_groups) <= 1:
+        return []
+    if request.register:
+        return await in_thread(_names_found_elsewhere, folder, request.register)
+    if request.attach and not await in_thread(_has_new_group, folder, request.earlier):
+        return []
+    return [await in_thread(_unlike_groups, folder)]
 
 
 def refuse_unconfirmed(mistakes: Sequence[LikelyMistake]) -> None:
@@ -162,38 +151,6 @@ def refuse_unconfirmed(mistakes: Sequence[LikelyMistake]) -> None:
             f"nothing was signed, because {'; and '.join(asked)}",
             advice=Step("to sign it as it is, ", SAY_YES),
         )
-
-
-def with_warnings(folder: BatchFolder, mistakes: Sequence[LikelyMistake]) -> BatchFolder:
-    """Return the batch with the warnings of these mistakes, to be shown in its plan and its receipt."""
-    return replace(folder, likely_mistakes=tuple(mistake.warning for mistake in mistakes))
-
-
-def _signed_batches(outbox: Outbox, candidate: Candidate) -> list[tuple[OutboxBatch, Draft]]:
-    """Return the signed batches with the candidate's images and network, with their last choice of uploading."""
-    found, folder = [], outbox.root / "groups"
-    for batch, earlier in candidate.earlier:
-        with suppress(CheckFailedError, OSError):
-            if batch.path.parent == folder and candidate.is_on_network_of(earlier) and batch.is_signed:
-                uploads = not is_kept_back(batch)
-                is_as_saved = uploads == earlier.with_objects
-                found.append((batch, earlier if is_as_saved else replace(earlier, with_objects=uploads)))
-    return found
-
-
-def _is_same(draft: Draft, earlier: Draft) -> bool:
-    """Return whether submitting the draft only repeats an earlier submission."""
-    if (draft.manifest_hash, draft.file_list) != (earlier.manifest_hash, earlier.file_list):
-        return False
-    return draft.replaces == earlier.replaces
-
-
-def _shows_as_much(earlier: Draft, draft: Draft) -> bool:
-    return (
-        earlier.publication.openness >= draft.publication.openness
-        and earlier.with_objects >= draft.with_objects
-        and draft.seed in {None, earlier.seed}
-    )
 
 
 def _described(groups: Sequence[ImageGroup]) -> str:
@@ -228,8 +185,9 @@ def _has_new_group(folder: BatchFolder, earlier: EarlierVersion | None) -> bool:
     return any(known.isdisjoint(group.paths) for group in folder.image_groups)
 
 
-def _declared_photographs(folder: BatchFolder) -> list[LikelyMistake]:
+async def declared_photographs(batch: Submission) -> list[LikelyMistake]:
     """Ask before a file that says that a camera took it is registered as AI-generated."""
+    folder = batch.folder
     if not (shown := folder.content.found.get(Finding.PHOTOGRAPH)):
         return []
     warning = (
@@ -239,7 +197,11 @@ def _declared_photographs(folder: BatchFolder) -> list[LikelyMistake]:
         return [LikelyMistake(warning=f"{warning}. Leave them out of the batch")]
     declared = set(shown)
     names = sorted(name for name in folder.names if folder.describe(name) in declared)
-    return [LikelyMistake(warning=warning, options=_attach_options(folder, group_images(names)))]
+    return [
+        LikelyMistake(
+            warning=warning, options=await in_thread(lambda: _attach_options(folder, group_images(names)))
+        )
+    ]
 
 
 def few_faces_mistakes(verdict: GeneratorVerdict) -> list[LikelyMistake]:
@@ -247,25 +209,28 @@ def few_faces_mistakes(verdict: GeneratorVerdict) -> list[LikelyMistake]:
     return [LikelyMistake(warning=FEW_FACES_WARNING)] if verdict.has_few_faces else []
 
 
-async def _name_mistakes(client: NodeApi, outbox: Outbox, draft: Draft) -> list[LikelyMistake]:
+async def few_faces(batch: Submission) -> list[LikelyMistake]:
+    return few_faces_mistakes(await in_thread(lambda: batch.candidate.verdict))
+
+
+async def renamed_model(batch: Submission) -> list[LikelyMistake]:
     """Warn if the model or its data is already registered under another name."""
-    found: list[LikelyMistake] = []
-    if draft.author and any(stage.stage_type is StageType.TRAINING for stage in draft.stages):
-        with suppress(ClientError):
-            network = draft.network or (await client.status()).network_id
-            known = await in_thread(known_stages, outbox, network, draft.author, draft.stages)
-            new = [stage for stage in draft.stages if stage.label not in known]
-            earlier = await earlier_stages(client, [draft.author], new)
-            found += (
-                LikelyMistake(warning=stage.warning, is_asked_about=False)
-                for stage in earlier
-                if stage.is_renamed and not stage.is_withdrawn
-            )
-    return found
+    draft = batch.draft
+    if all(stage.stage_type is not StageType.TRAINING for stage in draft.stages):
+        return []
+    network = draft.network or (await batch.node.status()).network_id
+    known = await in_thread(known_stages, batch.outbox, network, batch.key, draft.stages)
+    new = [stage for stage in draft.stages if stage.label not in known]
+    return [
+        LikelyMistake(warning=stage.warning, is_asked_about=False)
+        for stage in await earlier_stages(batch.node, [batch.key], new)
+        if stage.is_renamed and not stage.is_withdrawn
+    ]
 
 
-def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
+async def unprovable_portraits(batch: Submission) -> list[LikelyMistake]:
     """Warn about portraits from `facechain generate`, whose registration would lack their seed."""
+    folder = batch.as_read
     has_portraits = any(
         stage.label == folder.model and is_provable(stage.artifact) for stage in folder.stages
     )
@@ -278,20 +243,19 @@ def _unprovable_portraits(folder: BatchFolder) -> list[LikelyMistake]:
     return [LikelyMistake(warning=warning, is_asked_about=False)]
 
 
-async def _uploads_kept_files(
-    client: NodeApi, folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
-) -> list[LikelyMistake]:
+async def uploads_kept_files(batch: Submission) -> list[LikelyMistake]:
     """Warn if the batch uploads images that earlier batches kept back, from any path."""
+    folder, draft = batch.folder, batch.draft
     is_uploaded = draft.with_objects and draft.publication is Publication.PUBLISHED
     if Disclosure.WITHHELD in draft.disclose or draft.can_regenerate or not is_uploaded:
         return []
 
     def pixels_of(*, with_objects: bool) -> set[bytes]:
         found = set[bytes]()
-        for batch, earlier in saved:
+        for saved, earlier in batch.signed:
             if earlier.publication is Publication.PUBLISHED and earlier.with_objects == with_objects:
                 with suppress(CheckFailedError, OSError):
-                    found.update(batch.records().pixel_hashes())
+                    found.update(saved.records().pixel_hashes())
         return found
 
     kept = (await in_thread(partial(pixels_of, with_objects=False))).intersection(
@@ -300,7 +264,7 @@ async def _uploads_kept_files(
     if not kept or kept <= await in_thread(partial(pixels_of, with_objects=True)):
         return []
     try:
-        if not await client.missing_objects(
+        if not await batch.node.missing_objects(
             [item.file_hash for item in folder.records if item.pixel_hash in kept]
         ):
             return []
@@ -355,10 +319,11 @@ def _attach_options(folder: BatchFolder, groups: Sequence[ImageGroup]) -> tuple[
     return ()
 
 
-async def _version_mistakes(
-    client: NodeApi, folder: BatchFolder, draft: Draft, request: SubmitRequest, earlier: EarlierVersion
-) -> list[LikelyMistake]:
+async def version_mistakes(batch: Submission) -> list[LikelyMistake]:
     """Return what could not be inherited from the earlier version, and where the request contradicts that version."""
+    folder, request = batch.folder, batch.request
+    if (earlier := request.earlier) is None or batch.same:
+        return []
     if earlier.publication is None:
         return [LikelyMistake(warning=_PRUNED)]
     found = [] if earlier.files is None else await in_thread(_formerly_attached, folder, earlier.files)
@@ -366,8 +331,10 @@ async def _version_mistakes(
         return found
     with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
         if earlier.recorded_list and earlier.files is None and not request.register:
-            found += await _perhaps_attached(client, folder, earlier.first_part)
-        if warning := await still_claimed(client, earlier.first_part, folder, draft, request.node_options):
+            found += await _perhaps_attached(batch.node, folder, earlier.first_part)
+        if warning := await still_claimed(
+            batch.node, earlier.first_part, folder, batch.draft, request.node_options
+        ):
             found.append(LikelyMistake(warning=warning, is_asked_about=False))
     return found
 
@@ -441,22 +408,6 @@ def _perhaps_repacked(folder: BatchFolder, earlier: FileList, registered: set[by
             is_new = registered.isdisjoint(file.digest for file in inside)
             if is_new and sum(file.size_bytes for file in inside) <= REPACKED_GROWTH_MAX * room_bytes:
                 yield from (file.path for file in inside)
-
-
-async def _earlier_link(
-    client: NodeApi, folder: BatchFolder, draft: Draft, saved: Sequence[tuple[OutboxBatch, Draft]]
-) -> str | None:
-    """Return the link of the newest version that the author has published of this folder, if there is one."""
-    if not folder.image_groups:  # it was produced, and never changes
-        return None
-    part = await in_thread(_saved_from_same_folder, folder, draft, saved)
-    if part is None and draft.file_list is not None and draft.author:
-        part = await _registered_with_same_images(client, folder, draft)
-    if part is None:
-        return None
-    await client.statement(part)  # a batch that the node has lost cannot be replaced
-    newest = await newer_version(client, part)
-    return str(await batch_link(client, part)) if newest is None else newest.link
 
 
 def _saved_from_same_folder(

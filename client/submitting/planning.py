@@ -1,15 +1,11 @@
-"""Prepares a batch for submission without signing or sending it. A dry run consists of these steps alone."""
+"""Reads the images of a request, applies its choices to them, and describes the result."""
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import ClientError, UsageError
-from facechain.client.batch.batch_listing import attached_folders
+from facechain.client.base.errors import UsageError
 from facechain.client.batch.batch_reader import BatchFolder, read_batch, read_images
 from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.client.batch.provenance_stages import mark_composite, mark_unpublished
@@ -22,103 +18,22 @@ from facechain.client.batch.stated_details import (
     with_terms,
     with_title,
 )
-from facechain.client.submitting.checks.daily_quota import quota_warnings
-from facechain.client.submitting.checks.produced_batch_checks import check_planned_batch
 from facechain.client.submitting.checks.public_names import with_public_names
-from facechain.client.submitting.checks.uploadable_files import check_sizes
-from facechain.client.submitting.checks.withdrawn_models import check_planned_model
-from facechain.client.submitting.gate.candidate import Candidate
-from facechain.client.submitting.gate.checks import try_gate
 from facechain.client.submitting.outbox.seed_uses import own_secrets
 from facechain.client.submitting.outbox.store import Draft, Outbox
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
-from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.image_records import Records
 from facechain.consensus.statement import seed_commitment
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
-from facechain.media.dataset.file_list import FileList, FolderSummary
-from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.label_digest import without_digest
-from facechain.media.dataset.published_model import NOT_FOR_PRIVATE, RISKS, PublishedModel
+from facechain.media.dataset.published_model import NOT_FOR_PRIVATE, PublishedModel
 from facechain.media.errors import MarkError
-from facechain.media.marks.generator_model import Model, name_for_programs
-
-from .batch_splitting import records_per_part, split
-from .publication import already_public, already_public_warnings
+from facechain.media.marks.generator_model import Model
 
 if TYPE_CHECKING:
-    from facechain.client.base.low_level_client import NodeApi
-    from facechain.consensus.params import Genesis
-
     from .delivery import Progress
     from .request import SubmitRequest
-
-
-@short_repr("images", "publication", "title", "parts", "warnings", "likely_mistakes")
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BatchPlan:
-    """The result of a dry run: what submitting a batch would register."""
-
-    network_id: bytes
-    images: int
-    width: int
-    height: int
-    sizes: tuple[tuple[int, int, int], ...]
-    """(count, width, height) for each run of consecutive images with the same dimensions.
-
-    May be empty if all images have the same width and height.
-    """
-    public: bool
-    publication: str
-    """How public the images would be. That is more than was asked for if they all are more public already."""
-    stages: tuple[str, ...]
-    """The labels of the provenance stages (such as training) that would be registered with the images."""
-    model: str | None
-    parts: tuple[int, ...]
-    """The number of images in each of the statements (transactions) into which the batch would be split."""
-    images_per_part: int
-    """The maximum number of images that one statement (transaction) can register on this network."""
-    payload_bytes: int
-    left_out: tuple[str, ...]
-    """The files that would not be submitted."""
-    warnings: tuple[str, ...]
-    title: str | None = None
-    replaces: str | None = None
-    """The id of the batch that this one would replace, in hex."""
-    terms: str | None = None
-    folder: FolderSummary | None = None
-    """The paths and attachments that would become public. None unless the folder is published as it is."""
-    registered: tuple[tuple[str, int], ...] = ()
-    """The images of an ordinary folder that would be registered as AI-generated, as patterns with counts."""
-    likely_mistakes: tuple[str, ...] = ()
-    """What looks like a mistake. Some of these need a yes before the batch is signed."""
-    attached: tuple[tuple[str, int], ...] = ()
-    """The files that would be published without being registered, as names or patterns with their counts."""
-    already_public: int = 0
-    """The number of images of which more is public already than the submission would publish."""
-
-    def with_warnings(self, further: Sequence[str]) -> BatchPlan:
-        """Return the plan with additional warnings."""
-        return replace(self, warnings=(*self.warnings, *further))
-
-    def with_mistakes(self, warnings: Iterable[str]) -> BatchPlan:
-        """Return the plan with these warnings about likely mistakes."""
-        return replace(self, likely_mistakes=tuple(warnings))
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the plan as `facechain submit --dry-run --json` prints it."""
-        return {
-            "dry_run": True,
-            **{
-                name: list(value) if isinstance(value, tuple) else value
-                for name, value in asdict(self).items()
-            },
-            "network_id": self.network_id.hex(),
-            "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in self.sizes],
-            "registered": [{"pattern": pattern, "images": count} for pattern, count in self.registered],
-            "attached": [{"pattern": pattern, "files": count} for pattern, count in self.attached],
-        }
 
 
 def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
@@ -156,11 +71,8 @@ def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
     return batch
 
 
-def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
-    """Apply a request's choices, such as the generator's name and the privacy level, to a batch of images.
-
-    Return the updated batch, and the unsigned description that is saved to disk before submitting.
-    """
+def with_choices(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> BatchFolder:
+    """Apply a request's choices, such as the generator's name and the privacy level, to a batch of images."""
     # A produced batch does not record who named its model, but `produce` has seen to that.
     stages = with_public_names(outbox, request.network, folder.stages, is_model_chosen=folder.micro_batch > 0)
     try:
@@ -181,8 +93,7 @@ def draft_batch(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> 
     if request.replaces is not None:  # `predecessor.with_predecessor` corrects both details
         details = {REPLACES_DETAIL: request.replaces.hex(), NUMBER_DETAIL: "2"}
         folder = with_details(folder, details, option="--replaces")
-    folder = _apply_publication(folder, private=request.is_private, unpublished=request.unpublished)
-    return folder, draft_of(folder, request)
+    return _apply_publication(folder, private=request.is_private, unpublished=request.unpublished)
 
 
 def _apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool) -> BatchFolder:
@@ -267,54 +178,3 @@ def check_folder_is_public(*, publish_folder: bool, is_withheld: bool) -> None:
             "or encrypted batch, or for anonymised photographs",
             advice="leave out --publish-folder",
         )
-
-
-async def plan_batch(
-    client: NodeApi | None,
-    outbox: Outbox,
-    folder: BatchFolder,
-    request: SubmitRequest,
-    find_genesis: Callable[[], Awaitable[Genesis]],
-) -> BatchPlan:
-    """Check a batch for a dry run, and summarise what submitting it would register. This works without a node."""
-    folder, draft = await in_thread(draft_batch, outbox, folder, request)
-    await check_planned_batch(client, outbox, draft, folder.records)
-    await try_gate(Candidate.of(client, outbox, folder, draft, request.data_dir))
-    if client is not None:
-        await check_sizes(client, draft, folder.large_files)
-        if draft.author:
-            await check_planned_model(client, outbox, draft.author, draft.stages, draft.model)
-    genesis = await find_genesis()
-    parts = await in_thread(split, draft, folder.records, folder.phashes, genesis.params)
-    delays = await quota_warnings(client, (request.author,), draft, parts, genesis.params)
-    public: dict[Publication, list[str]] = {}
-    if client is not None and draft.publication is not Publication.PUBLISHED:
-        with suppress(ClientError):
-            public = await already_public(client, folder, draft.publication)
-            delays = [*delays, *await already_public_warnings(client, folder, public)]
-    levels = [*public, *([draft.publication] if sum(map(len, public.values())) < len(folder.records) else [])]
-    return BatchPlan(
-        network_id=genesis.network_id,
-        images=len(folder.records),
-        width=folder.width,
-        height=folder.height,
-        sizes=draft.sizes,
-        public=draft.public,
-        publication=min(levels, key=lambda level: level.openness).value,
-        already_public=sum(map(len, public.values())),
-        stages=tuple(stage.label for stage in draft.stages),
-        model=next(
-            (name_for_programs(stage) for stage in folder.stages if stage.label == folder.model), folder.model
-        ),
-        parts=tuple(len(part.payload.records) for part in parts),
-        images_per_part=records_per_part(genesis.params, public=draft.public),
-        payload_bytes=sum(len(part.payload.encode()) for part in parts),
-        left_out=tuple(folder.omitted),
-        warnings=folder.warnings if draft.published_model is None else (*folder.warnings, RISKS),
-        title=draft.title,
-        replaces=None if draft.replaces is None else draft.replaces.hex(),
-        terms=draft.terms,
-        folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
-        registered=counted_images(folder.image_groups),
-        attached=attached_folders(folder),
-    ).with_warnings(delays)

@@ -41,6 +41,7 @@ class SubmitRequest:
     disclose: frozenset[str] = frozenset()
     yes: bool = False
     """Whether the author has answered yes in advance to the questions about likely mistakes."""
+    is_dry_run: bool = False
     author: bytes = b""
     """The public key that will sign. A dry run may leave it empty."""
     key_name: str = ""

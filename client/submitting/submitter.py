@@ -12,12 +12,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError, UsageError
+from facechain.client.base.errors import CheckFailedError, ClientError, UsageError
 from facechain.client.submitting.checks.fixed_details import (
     TitleFixedError,
-    check_reused_terms,
-    check_same_title,
-    terms_are_fixed,
+    check_registered_terms,
+    check_saved_details,
+    states_other_model,
 )
 from facechain.client.submitting.checks.produced_batch_checks import check_produced_batch
 from facechain.client.submitting.checks.public_names import with_public_names
@@ -28,31 +28,26 @@ from facechain.client.submitting.checks.uploadable_files import (
 )
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
 from facechain.client.submitting.gate.candidate import Candidate
-from facechain.client.submitting.gate.checks import Clearance, pass_gate, try_gate
+from facechain.client.submitting.gate.checks import Clearance, pass_gate
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.client.submitting.gate.withheld import replace_more_public_drafts
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
 from facechain.client.submitting.outbox.store import BatchBusyError, Draft, Outbox, OutboxBatch, drop_command
 from facechain.client.submitting.uploads.file_upload import max_file_bytes
-from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
-from facechain.consensus.audit.model_terms import TERMS
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
-from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.repair_advice import command_in
+from facechain.system.files.atomic_write import write_file
 
 from .delivery import BatchDelivery, Progress
-from .inheritance import read_version
-from .late_publication import with_published_labels
 from .likely_mistakes import (
     LikelyMistake,
-    likely_mistakes,
     refuse_unconfirmed,
-    with_warnings,
 )
-from .planning import draft_batch, draft_of, read_request
+from .planning import draft_of, read_request, with_choices
 from .predecessor import UnknownPredecessorError
+from .prepare import prepare
 from .request import SubmitRequest
 from .reuse import keys_back_to_author
 
@@ -114,7 +109,7 @@ class Submitter:
         """Register the images of a request, and return the receipt.
 
         1. Read and hash the images, and find the version that they replace.
-        2. Pass the gate, which refuses to make anything private public, and compare the sizes with the node's limit.
+        2. Apply every check. A dry run consists of these two steps, which are `prepare`.
         3. Ask the author about likely mistakes.
         4. Save the draft in the outbox. From here on, an interrupted submission can be resumed.
         5. Sign each statement, save it, and send it.
@@ -125,64 +120,49 @@ class Submitter:
         A resumed batch and a marking client's batch begin at step 5, so `deliver` takes the last four steps for all
         three. It passes the gate first, unless that is done. `BatchDelivery.run` has a line for each step.
         """
-        as_read, request = await read_version(  # 1
+        prepared = await prepare(  # 1 and 2
             self.client,
             self.outbox,
             request,
             lambda given: self.run_blocking(read_request, given, self.on_progress),
+            self.on_warning or (lambda _: None),
         )
-        folder, draft = await self._draft(as_read, request)
-        candidate = Candidate.of(self.client, self.outbox, folder, draft, request.data_dir)
-        clearance = await try_gate(candidate)  # 2
-        if clearance is not None:
-            await check_sizes(self.client, draft, folder.large_files)
-        mistakes = await likely_mistakes(self.client, self.outbox, as_read, request, candidate)  # 3
-        if self.ask is not None:
-            await self.run_blocking(self.ask, as_read, mistakes)
+        if self.ask is not None:  # 3
+            await self.run_blocking(self.ask, prepared.as_read, prepared.mistakes)
         elif not request.yes:
-            refuse_unconfirmed(mistakes)
-        folder = with_warnings(folder, mistakes)
-        if request.publish_labels:
-            folder = await in_thread(with_published_labels, self.outbox, folder, request)
-            draft = draft_of(folder, request)
-        submitter = self
+            refuse_unconfirmed(prepared.mistakes)
+        folder = replace(prepared.folder, likely_mistakes=tuple(item.warning for item in prepared.mistakes))
+        for path, data in prepared.labels.files.items():
+            await in_thread(write_file, path, data)
+        submitter, draft = self, prepared.draft
         if not self.lineage and (lineage := await keys_back_to_author(self.client, folder, draft)):
             submitter, draft = replace(self, lineage=lineage), replace(draft, author=lineage[-1])
         receipt = None
         while receipt is None:
             batch = await self._save(folder, draft, request)  # 4
             with suppress(BatchDroppedError):  # by a submission of the same images, which failed
-                # 5 to 8
-                receipt = await submitter.deliver(
-                    batch, wait=request.wait, folder=folder, upload=request.upload, clearance=clearance
+                receipt = await submitter.deliver(  # 5 to 8
+                    batch,
+                    wait=request.wait,
+                    folder=folder,
+                    upload=request.upload,
+                    clearance=prepared.clearance,
                 )
-        if request.terms:
-            await check_reused_terms(self.client, batch, draft, receipt)
+        if request.terms and not any(batch.path.glob("part-*.statement")) and (part := receipt.parts[0].id):
+            try:  # the batch only repeats a registration, which step 2 may have been unable to see
+                await check_registered_terms(self.client, draft, part)
+            except UsageError:
+                await in_thread(batch.drop)
+                raise
         return receipt
 
-    async def submit(self, folder: BatchFolder, **choices: Any) -> SubmissionReceipt:
-        """Register images that were already read. `choices` are fields of `SubmitRequest`."""
-        return await self.send(SubmitRequest(images=folder, **choices))
-
     async def keep(self, folder: BatchFolder, request: SubmitRequest) -> OutboxBatch:
-        """Only save a batch in the outbox, where it waits unsigned for `deliver`."""
-        return await self._save(*await self._draft(folder, request), request)
-
-    async def _draft(self, folder: BatchFolder, request: SubmitRequest) -> tuple[BatchFolder, Draft]:
-        if folder.stand_in_files:
-            from .replacement_face_provenance import with_stand_in_source
-
-            folder = await with_stand_in_source(self.client, folder)
-        folder, draft = await in_thread(draft_batch, self.outbox, folder, request)
-        if self.on_warning is not None:
-            for warning in folder.warnings:
-                self.on_warning(warning)
-        with suppress(UnreachableError):  # the batch is checked again when it is delivered
-            await check_produced_batch(self.client, self.outbox, draft, folder.records)
-        return folder, draft
+        """Only save a batch in the outbox, where it waits unsigned for `deliver` and its checks."""
+        folder = await in_thread(with_choices, self.outbox, folder, request)
+        return await self._save(folder, draft_of(folder, request), request)
 
     async def _save(self, folder: BatchFolder, draft: Draft, request: SubmitRequest) -> OutboxBatch:
-        """Save a draft, or find its earlier entry. Refuse what the request would change about a signed one."""
+        """Save a draft, or find its earlier entry. An unsigned one with other terms or another model is replaced."""
         records = await self._encrypted_records(folder) if draft.is_encrypted else folder.records
         save = partial(self.outbox.keep, draft, records, folder.phashes, folder.file_list)
         keep = partial(BatchIndex(self.outbox).keep, save)
@@ -190,18 +170,17 @@ class Submitter:
         await in_thread(replace_more_public_drafts, self.outbox, draft, records)
         with suppress(CheckFailedError, OSError):  # another submission may have dropped it
             await in_thread(_keep_choices, batch, draft)
-        if request.terms and batch.draft().terms != draft.terms:
-            if batch.is_signed:
-                raise terms_are_fixed(draft)
-            await in_thread(batch.drop)
-            batch = await in_thread(keep)
-        if request.title is not None:
-            check_same_title(draft, batch.draft().title)
-        if request.model is not None and not _models(draft) <= _models(batch.draft()):
-            raise UsageError(
-                f"the images of {folder.path} were already submitted with a different model or without one",
-                advice="a registration cannot be changed; leave out --model to get the existing receipt",
+        if request.terms or request.title is not None or request.model is not None:
+            earlier = await in_thread(batch.draft)
+            differs = (request.terms and earlier.terms != draft.terms) or states_other_model(
+                request, draft, earlier
             )
+            if differs and not batch.is_signed:
+                await in_thread(batch.drop)
+                batch = await in_thread(keep)
+            await in_thread(
+                check_saved_details, batch, draft, request
+            )  # it may have been signed since step 2
         if paths := folder.paths:
             with suppress(FileNotFoundError):  # another submission has dropped it
                 await in_thread(batch.keep_paths, paths)
@@ -383,19 +362,3 @@ def _discard_if_unsigned(batch: OutboxBatch) -> None:
         is_begun = batch.is_signed or any(batch.path.glob("*.statement"))
         if not is_begun and not batch.draft().is_encrypted:
             _discard(batch)
-
-
-def _models(draft: Draft) -> set[tuple[object, ...]]:
-    """Return a summary of how a batch's images were made, to check that two submissions name the same model.
-
-    The flag for partly AI-generated images is left out, because some stored batches lack it.
-    """
-    return {
-        (
-            stage.name,
-            stage.artifact,
-            frozenset(item for item in stage.details if item[0] != TERMS) - {COMPOSITE_DETAIL},
-        )
-        for stage in draft.stages
-        if stage.name != TITLE_STAGE_NAME
-    }

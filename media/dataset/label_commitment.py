@@ -17,6 +17,8 @@ def commit_to_labels(
     columns: Sequence[str],
     salted_by: Sequence[bytes],
     encode: Callable[[bytes], tuple[tuple[str, ...], bytes]] | None,
+    *,
+    write: Callable[[Path, bytes], object] = write_file,
 ) -> tuple[dict[str, str], tuple[str, ...]]:
     """Write the hashes of a folder's labels. Return the details for its clustering stage, and the published columns.
 
@@ -29,10 +31,10 @@ def commit_to_labels(
     if encode is not None:
         published, data = encode(tagged_hash("facechain/published-salt/v1", salt))
         if published:
-            write_file(folder / PUBLISHED_LABELS_FILE, data)
+            write(folder / PUBLISHED_LABELS_FILE, data)
             details = RecordedFile.of(data).details()
             # Another digest gives the batch its own registration, even if it has one without published labels.
             salt = tagged_hash("facechain/label-salt/v1", salt)
     hashes = LabelHashes.of(rows, columns, salt)
-    write_file(folder / HASHES_FILE, hashes.encode())
+    write(folder / HASHES_FILE, hashes.encode())
     return details | hashes.details(), published

@@ -165,12 +165,13 @@ class SeedStore:
                 self.note_use(seed, use)
         return f". If you do want to publish the seed, first remove {self.seed_file(seed)}"
 
-    def label_secret(self) -> bytes:
+    def label_secret(self, *, may_create: bool = True) -> bytes:
         """Return the author's secret for salting labels. A folder has its own salt, so losing this breaks no audit."""
         path, drawn = self.folder / "labels.secret", SECRET_START + secrets.token_bytes()
-        with suppress(OSError):
-            self._create()
-            write_file(path, drawn, mode=0o600, replace=False)
+        if may_create:
+            with suppress(OSError):
+                self._create()
+                write_file(path, drawn, mode=0o600, replace=False)
         with suppress(OSError):
             return path.read_bytes() or drawn
         return drawn

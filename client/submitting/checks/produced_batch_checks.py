@@ -4,12 +4,11 @@ These need a node, so `facechain produce` cannot check them while it makes the b
 mistakes, and therefore take the node's word.
 """
 
-import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
-from facechain.client.base.errors import ClientError, NotFoundError, UsageError
+from facechain.client.base.errors import NotFoundError, UsageError
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.batch_index import generation_of
 from facechain.client.submitting.outbox.seed_uses import (
@@ -23,50 +22,29 @@ from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, mod
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.seed_store import SeedStore, SeedUse
-from facechain.media.dataset.selections import AUTHOR_DETAIL
 from facechain.system.data_dir import DataDir
 
-from .daily_quota import ASK_SECONDS
-
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from facechain.client.base.low_level_client import NodeApi
     from facechain.consensus.image_records import Records
 
 
 async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft, records: Records) -> None:
-    """Raise `UsageError` if the batch must not be registered."""
-    generation = generation_of(draft)
-    await _check_own_selection(client, draft)
-    if (seed := _published_seed(draft)) is not None:
-        at_node = await uses_at_node(client, seed_commitment(seed))
-        await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=True)
-    if generation and draft.model is not None and all(stage.label != draft.model for stage in draft.stages):
-        await _check_model(client, draft.model, generation, is_published=draft.published_model is not None)
+    """Make all three checks for a saved batch. Raises `UsageError` if it must not be registered."""
+    await check_own_selection(client, draft)
+    await check_seed(client, outbox, draft, records, offers_override=True)
+    await check_model_statement(client, draft)
 
 
-async def check_planned_batch(client: NodeApi | None, outbox: Outbox, draft: Draft, records: Records) -> None:
-    """Check the seed for a dry run, which writes nothing and works without a node. Raises `UsageError`."""
-    if (seed := _published_seed(draft)) is None:
-        return
-    at_node = []
-    if client is not None:
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(ASK_SECONDS):
-                at_node = await uses_at_node(client, seed_commitment(seed))
-    await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=False)
-
-
-def _published_seed(draft: Draft) -> bytes | None:
+def published_seed(draft: Draft) -> bytes | None:
     """Return the seed that the batch would publish, if its images were generated from it."""
     if draft.seed is None or generation_of(draft).get("seed_commitment") != seed_commitment(draft.seed).hex():
         return None
     return None if is_seed_judged_by_gate(draft) else draft.seed
 
 
-async def _check_own_selection(client: NodeApi, draft: Draft) -> None:
-    author = dict(draft.batch_details).get(AUTHOR_DETAIL, draft.author.hex())
+async def check_own_selection(client: NodeApi, draft: Draft) -> None:
+    author = draft.selected_author or draft.author.hex()
     if author != draft.author.hex() and author not in map(
         bytes.hex, await predecessors(client, draft.author)
     ):
@@ -76,12 +54,12 @@ async def _check_own_selection(client: NodeApi, draft: Draft) -> None:
         )
 
 
-async def _check_model(
-    client: NodeApi, statement: str, generation: Mapping[str, str], *, is_published: bool
-) -> None:
+async def check_model_statement(client: NodeApi, draft: Draft) -> None:
+    if not (generation := generation_of(draft)) or draft.model is None or not draft.has_earlier_model:
+        return
     stage = None
     with suppress(NotFoundError):  # the node itself refuses a batch that names an unknown stage
-        stage = (await client.statement(bytes.fromhex(statement))).content.get("payload")
+        stage = (await client.statement(bytes.fromhex(draft.model))).content.get("payload")
     if not isinstance(stage, dict) or "artifact" not in stage:
         return
     named = f"--model-statement refers to the model {stage.get('name')!r}"
@@ -94,7 +72,7 @@ async def _check_model(
                 kind=StepKind.REPEATS,
             ),
         )
-    if is_published and not weights:
+    if draft.published_model is not None and not weights:
         raise UsageError(
             f"{named}, which does not record a hash of its weights, so nobody could check the published model",
             advice=Step(
@@ -108,6 +86,15 @@ async def _check_model(
             f"{named}, which does not include the terms that apply to these images: {CELEBA_TERMS}",
             advice=Step("produce the batch again without --model-statement", kind=StepKind.REPEATS),
         )
+
+
+async def check_seed(
+    client: NodeApi | None, outbox: Outbox, draft: Draft, records: Records, *, offers_override: bool
+) -> None:
+    """Refuse to publish the seed of a private batch. Without a `client`, only the data directory is asked."""
+    if (seed := published_seed(draft)) is not None:
+        at_node = [] if client is None else await uses_at_node(client, seed_commitment(seed))
+        await in_thread(_check_seed, outbox, draft, seed, records, at_node, offers_override=offers_override)
 
 
 def _check_seed(

@@ -121,20 +121,26 @@ async def check_models(
         )
 
 
+async def check_model_is_valid(
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], model: str
+) -> None:
+    """Raise `ModelWithdrawnError` if `author` can register no more images of `model`, a label of `stages` or an id."""
+    ids = await in_thread(known_stages, outbox, (await client.status()).network_id, author, stages)
+    twins = await withdrawn_twins(client, outbox, author, stages)
+    await check_models(client, stages, ids, [model], outbox.data_dir, twins=twins)
+
+
 async def check_planned_model(
     client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], model: str | None
 ) -> None:
     """Raise `ModelWithdrawnError` before a batch is generated, if it would be refused afterwards.
 
-    `model` is a label of `stages`, or an id. If the node does not answer, the batch may be made, since it is
-    checked again before it is signed.
+    If the node does not answer, the batch may be made, since it is checked again before it is signed.
     """
     if model is None:
         return
     try:
-        ids = known_stages(outbox, (await client.status()).network_id, author, stages)
-        twins = await withdrawn_twins(client, outbox, author, stages)
-        await check_models(client, stages, ids, [model], outbox.data_dir, twins=twins)
+        await check_model_is_valid(client, outbox, author, stages, model)
     except ModelWithdrawnError:
         raise
     except ClientError:

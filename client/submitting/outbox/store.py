@@ -52,6 +52,7 @@ from facechain.media.built_in_generators import (
 )
 from facechain.media.dataset.label_digest import DIGEST_DETAIL
 from facechain.media.dataset.published_model import PublishedModel
+from facechain.media.dataset.selections import AUTHOR_DETAIL
 from facechain.media.dataset.title import title_in
 from facechain.node.repair_advice import command_in
 from facechain.system.command_lines import join_words
@@ -205,6 +206,11 @@ class Draft:
         It is empty if the batch has no predecessor, no file list and no published model.
         """
         return version_key(self.batch_details)
+
+    @property
+    def selected_author(self) -> str | None:
+        """For a selection from a registered set, the key of that set's author, in hex."""
+        return dict(self.batch_details).get(AUTHOR_DETAIL)
 
     @property
     def has_earlier_model(self) -> bool:
@@ -409,17 +415,7 @@ class Outbox:
         `draft` describes the batch. `records` are its images' exact hashes, and `phashes` their perceptual
         hashes. If an earlier save lost one of the batch's files, it is written again.
         """
-        batch = OutboxBatch(self.root / "groups" / _name(draft, records))
-        seeds = _seeds_of(draft)
-        if seeds and batch.exists and _seeds_of(batch.draft()) != seeds:
-            # The earlier submission lacked a seed, so its watermarks do not resolve. Register the images
-            # again.
-            batch = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
-        labels = draft.labels_digest
-        accepted = {labels} if draft.published_labels else {labels, None}
-        if labels and batch.exists and batch.draft().labels_digest not in accepted:
-            # The same images were produced again with other labels, which need a registration of their own.
-            batch = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
+        batch = self.place_of(draft, records)
         if batch.exists and not batch.is_signed and batch.draft().title != draft.title:
             batch.drop()
         files = {"records.bin": records.packed}
@@ -443,6 +439,21 @@ class Outbox:
             if any(batch.path.glob("*.statement")):  # they may have been signed for another description
                 raise _damaged(str(batch.path / "batch.json"), "it is missing") from None
             _restore_files(batch.path, files)
+        return batch
+
+    def place_of(self, draft: Draft, records: Records) -> OutboxBatch:
+        """Return the entry in which a batch is saved, or would be."""
+        batch = OutboxBatch(self.root / "groups" / _name(draft, records))
+        seeds = _seeds_of(draft)
+        if seeds and batch.exists and _seeds_of(batch.draft()) != seeds:
+            # The earlier submission lacked a seed, so its watermarks do not resolve. Register the images
+            # again.
+            batch = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
+        labels = draft.labels_digest
+        accepted = {labels} if draft.published_labels else {labels, None}
+        if labels and batch.exists and batch.draft().labels_digest not in accepted:
+            # The same images were produced again with other labels, which need a registration of their own.
+            batch = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
         return batch
 
     def damaged(self, *, with_statements: bool = True) -> dict[Path, CheckFailedError]:
