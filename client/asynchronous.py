@@ -40,6 +40,7 @@ from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, WaitFor, confirmations_of
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.media.disclosure import read_disclosures
+from facechain.media.option_advice import Interface
 from facechain.system.data_dir import DataDir, default_data_dir
 from facechain.system.files.temporary import temporary_folder
 from facechain.system.resources import open_files_max
@@ -595,7 +596,8 @@ class AsyncNodeClient:
         )
         submitter = self._submitter(key, timeout_seconds, on_progress)
         async with self._submissions:
-            receipt = await submitter.send(request)
+            with _SUBMIT.errors():
+                receipt = await submitter.send(request)
         await self._wait_if_final(wait, (part.id for part in receipt.parts), timeout_seconds)
         return receipt
 
@@ -651,9 +653,13 @@ class AsyncNodeClient:
             publish_labels=publish_labels,
             disclose=read_disclosures(disclose, UsageError),
         )
-        prepared = await prepare(
-            self.api, self._outbox(), request, lambda given: in_thread(read_request, given, lambda *_: None)
-        )
+        with _SUBMIT.errors():
+            prepared = await prepare(
+                self.api,
+                self._outbox(),
+                request,
+                lambda given: in_thread(read_request, given, lambda *_: None),
+            )
         return await plan_of(prepared, await self.api.genesis())
 
     async def resume(
@@ -1005,3 +1011,6 @@ def _read_id(given: Id) -> bytes:
 async def _read(node: NodeApi, image: ImageInput) -> AuditedImage:
     given = await read_given(node, image)
     return replace(await in_thread(read_image, given.data, given.name), is_file=given.is_file)
+
+
+_SUBMIT = Interface.of(AsyncNodeClient.submit, {"--no-objects": "upload=False"})

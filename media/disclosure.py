@@ -4,16 +4,15 @@ The command's `--disclose KIND`, Python's `disclose=[...]` and the HTTP paramete
 `media.privacy.rules` has the rules for each.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
-from typing import Final, Literal, NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 from facechain.consensus.base.exit_codes import ReportedError, advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
 
-LEAVE_OUT: Final = False
-type Options = Mapping[str, str | Literal[False] | None]
-"""Options of a command with their values. A flag has None, and an option that is to be removed has `LEAVE_OUT`."""
+from .option_advice import Interface, Options
+
 type Spelling = Callable[[Options], str | None]
 """Says how to try again with these options. It returns None if its interface lacks one."""
 
@@ -67,26 +66,19 @@ class Refusal(NamedTuple):
     """The options with which the refused command takes the safer step, if it is a command that has them."""
 
 
-def in_python(options: Options) -> str | None:
-    """Spell the options of a command as the keywords of its function."""
-    if LEAVE_OUT in options.values():
-        return None
-    arguments = (
-        "upload=False"
-        if name == "--no-objects"
-        else f"{name[2:]}={(value.split(',') if name == '--disclose' else value) if value else True!r}"
-        for name, value in options.items()
-    )
-    return f"pass {', '.join(arguments)}"
-
-
 class PrivacyRefusedError(ReportedError):
     """Base class of the errors with which the client, `mark` and the producer report refusals."""
 
     kinds: tuple[str, ...] = ()
     """The values for `disclose` with which the batch would pass. Empty if nothing can allow it."""
     _undone = "published"
-    _spell = staticmethod(in_python)
+    _interface = Interface(
+        arguments={
+            f"--{name}": name for name in ("disclose", "reference", "private", "encrypt", "unpublished")
+        }
+        | {"--no-objects": "upload=False"}
+    )
+    """The caller for whom the advice is worded at first."""
     _refusals: tuple[Refusal, ...] = ()
     _disclosed: tuple[str, ...] = ()
 
@@ -100,7 +92,7 @@ class PrivacyRefusedError(ReportedError):
         error = cls(f"nothing was {cls._undone}, because {reasons}")
         error.kinds = tuple(dict.fromkeys(map(str, kinds or filter(None, (item.kind for item in refusals)))))
         error._refusals, error._disclosed = tuple(refusals), tuple(disclosed)
-        error.advice = error.ways_forward(cls._spell)
+        error.advice = error.ways_forward(cls._interface.spell)
         return error
 
     def ways_forward(self, spell: Spelling, *, first: str | None = None) -> Plan:

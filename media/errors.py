@@ -3,8 +3,8 @@
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.system.errors import ExplainedError
 
-from .disclosure import Options, PrivacyRefusedError, in_python
-from .option_advice import WITHOUT_WATERMARK
+from .disclosure import PrivacyRefusedError
+from .option_advice import WITHOUT_WATERMARK, Interface
 
 
 class OutOfMemoryError(ExplainedError):
@@ -46,10 +46,7 @@ class _RefusedBeforeWriting(MarkError, PrivacyRefusedError):
     exit_code = ExitCode.REFUSED
     code = "disclosure-refused"
     _undone = "written"
-
-    @staticmethod
-    def _spell(options: Options) -> str | None:
-        return in_python(options) if options.keys() <= {"--disclose", "--reference"} else None
+    _interface = Interface(arguments={"--disclose": "disclose", "--reference": "reference"})
 
 
 class CropsRefusedError(_RefusedBeforeWriting):

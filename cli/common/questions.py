@@ -14,7 +14,8 @@ from facechain.cli.errors import ARGUMENTS, RefusedError, changed_command
 from facechain.cli.terminal_text import for_stderr
 from facechain.client.submitting.gate.refusal import NotConfirmedError
 from facechain.consensus.base.steps import Plan, Step
-from facechain.media.disclosure import LEAVE_OUT, Options, PrivacyRefusedError
+from facechain.media.disclosure import PrivacyRefusedError
+from facechain.media.option_advice import LEAVE_OUT, Options
 
 from .output import say
 

@@ -49,9 +49,8 @@ from facechain.client.submitting.submitter import Submitter
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.media.disclosure import Options
 from facechain.media.errors import CertificateError, SigningError, WatermarkSizeError
-from facechain.media.option_advice import spelled_for
+from facechain.media.option_advice import Interface
 from facechain.node.api.base.error_responses import RULE_STATUS, ApiProblem
 from facechain.node.api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from facechain.node.api.base.marking_interface import MarkingStatus
@@ -434,16 +433,12 @@ def _write_archive(content: bytes, file: Path) -> None:
     file.write_bytes(content)
 
 
-def _in_query(options: Options) -> str | None:
-    """Return how an HTTP client passes these options of `facechain submit`, of which it has only one."""
-    return f"add disclose={options['--disclose']}" if "--disclose" in options else None
-
-
 def _problem(error: ClientError, folder: str) -> ApiProblem:
     """Convert a client error to an HTTP error, removing the local path `folder` from its message."""
+    query = Interface(language="http", arguments={"--disclose": "disclose"})
     if isinstance(error, DisclosureRefusedError):
-        error.advice = error.ways_forward(_in_query)
-    message = joined("; ", error.without_advice(), spelled_for("http", advice_of(error) or "")).replace(
+        error.advice = error.ways_forward(query.spell)
+    message = joined("; ", error.without_advice(), query.translate(advice_of(error))).replace(
         f"{folder}/", ""
     )
     if isinstance(error, NodeRefused):

@@ -68,19 +68,13 @@ def select(
     BATCH is not changed. By default, the new batch has the images that are still there, so you can delete the
     others in your file manager first.
     """
-    from facechain.gan.producing.curating.select import select as select_images
+    from facechain.gan.producing.curating.select import Selection, write_selection
 
     with moving_bars() as report:
-        selected = select_images(
-            batch,
-            out,
-            keep=keep or None,
-            drop=drop,
-            with_labels=with_labels,
-            without_labels=without_labels,
-            data_dir=data_dir.root,
-            on_progress=report,
+        choice = Selection(
+            keep=keep or None, drop=drop, with_labels=with_labels, without_labels=without_labels
         )
+        selected = write_selection(batch, out, choice, data_dir.root, report)
     result = {"out": str(out), "images": selected.count, "dropped": selected.dropped, "terms": selected.terms}
     rows = [("kept", f"{selected.count:,}"), ("dropped", f"{selected.dropped:,}")]
     lines = [

@@ -48,7 +48,7 @@ from facechain.media.errors import (
     WatermarkImpossibleError,
 )
 from facechain.media.marks.generator_model import Model
-from facechain.media.option_advice import OPTIONAL_WATERMARK, spelled_for
+from facechain.media.option_advice import OPTIONAL_WATERMARK, Interface
 from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.system.data_dir import DATA_DIR_VARIABLE, DataDir
 from facechain.system.resources import usable_cores
@@ -484,6 +484,4 @@ def _client_errors() -> Iterator[None]:
 
 
 def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:
-    return kind(error.message, advice=spelled_for("python", advice_of(error) or "") or None).with_values_of(
-        error
-    )
+    return kind(error.message, advice=Interface().translate(advice_of(error)) or None).with_values_of(error)

@@ -17,9 +17,9 @@ from facechain.client.submitting.gate.checks import try_gate
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.media.disclosure import Options, in_python
 from facechain.media.files.file_origin import REAL_FACES_KEYWORD, is_sheet
 from facechain.media.marks.facts.prompts_hidden_in_pixels import read_hidden_text
+from facechain.media.option_advice import Interface
 from facechain.media.pixels.pixel_hashing import Pixels, file_hash
 from facechain.media.privacy.facts import copy_rows
 from facechain.media.privacy.image_hashes import ImageHashes
@@ -37,6 +37,10 @@ if TYPE_CHECKING:
     from .queue import BatchKey
 
 NAME = "the image"
+MARK = Interface(
+    arguments={"--disclose": "disclose", "--unpublished": "publish=False"}
+    | dict.fromkeys(("--private", "--encrypt", "--no-objects"), "publish=False, perceptual_hash=False")
+)
 IMAGES_AT_ONCE = CONNECTIONS_MAX // 2
 
 
@@ -102,17 +106,10 @@ async def check_marked(
         if not (needs_node and await node.has_passed(candidate)):
             await try_gate(replace(candidate, client=None))
     except DisclosureRefusedError as error:
-        error.advice = error.ways_forward(_in_mark) if error.kinds else error.advice
+        error.advice = error.ways_forward(MARK.spell) if error.kinds else error.advice
         raise
     if known:  # a customer's image needs no row, because its copy is registered at once
         await in_thread(index.images.add, copy_rows([(original.keys[0], marked.pixel_hash)]))
-
-
-def _in_mark(options: Options) -> str | None:
-    """Spell options of `facechain submit` as the keywords of `mark`."""
-    if options.keys().isdisjoint({"--unpublished", "--private", "--encrypt", "--no-objects"}):
-        return in_python(options)
-    return "pass publish=False" + ("" if "--unpublished" in options else ", perceptual_hash=False")
 
 
 def _hashes_of(given: Markable) -> ImageHashes:

@@ -30,6 +30,7 @@ from facechain.media.dataset.label_digest import without_digest
 from facechain.media.dataset.published_model import NOT_FOR_PRIVATE, PublishedModel
 from facechain.media.errors import MarkError
 from facechain.media.marks.generator_model import Model
+from facechain.media.option_advice import PUBLISH_FOLDER
 
 if TYPE_CHECKING:
     from .delivery import Progress
@@ -45,7 +46,7 @@ def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:
         raise UsageError(
             f"{'--attach' if request.attach else '--register'} requires --publish-folder, which makes all "
             "of the folder's paths and files public",
-            advice="add --publish-folder --ask",
+            advice=PUBLISH_FOLDER,
         )
     if request.publish_folder:
         if not isinstance(images, Path):

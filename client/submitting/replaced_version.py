@@ -57,7 +57,7 @@ class EarlierVersion:
         if self.recorded_list is not None and not is_folder:
             raise RefusedError(
                 "nothing was signed, because the earlier version is a published folder, and this one is not",
-                advice="submit the folder with --publish-folder (in Python, `publish_folder=True`), or leave out "
+                advice="submit the folder with --publish-folder, or leave out "
                 "--replaces to register a separate batch",
             )
 

@@ -15,8 +15,9 @@ from facechain.gan.models.generators.lineage import is_private
 from facechain.gan.models.generators.load_generator import run_folder
 from facechain.gan.real_faces.aligned_crops import are_crops
 from facechain.gan.real_faces.data_record import TrainedSet
-from facechain.media.disclosure import LEAVE_OUT, Options, Refusal
+from facechain.media.disclosure import Refusal
 from facechain.media.files.generator_verdict import UNKNOWN_DATA
+from facechain.media.option_advice import LEAVE_OUT, Options
 from facechain.media.privacy.facts import Fact
 from facechain.media.privacy.rules import Facts, Finding, in_verdict
 from facechain.system.command_lines import join_words

@@ -30,9 +30,10 @@ from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.local_names import neutral_names
 from facechain.media.dataset.published_model import RISKS
 from facechain.media.dataset.seed_store import SeedStore
-from facechain.media.disclosure import LEAVE_OUT, Disclosure, Options, Refusal
+from facechain.media.disclosure import Disclosure, Refusal
 from facechain.media.errors import CropsRefusedError, MarkError, UnfilteredRefusedError
 from facechain.media.files.generator_verdict import GeneratorVerdict
+from facechain.media.option_advice import LEAVE_OUT, Options
 from facechain.media.privacy.rules import Facts, Finding, refusals
 
 from .data_set import check_publishable

@@ -1,22 +1,18 @@
 """Makes a batch of faces from Python, as `facechain produce --no-submit` does."""
 
-import inspect
 import os
-import re
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
-from facechain.consensus.base.steps import Command, Plan, Step
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.base.errors import ConfigError
 from facechain.media.disclosure import read_disclosures
 from facechain.media.marks.generator_model import Model
+from facechain.media.option_advice import Interface
 from facechain.media.portraits.options import PortraitOptions
 from facechain.system.data_dir import DataDir
-from facechain.system.errors import ExplainedError
 
 from .batch_records import ProducedBatch
 from .batch_run import produce_batch
@@ -130,7 +126,10 @@ def produce(
     folder, settings = _path(out), ProducerSettings(device=device)
     if data_dir:
         settings = replace(settings, data_dir=DataDir(root=_path(data_dir)))
-    with _errors_naming_keywords(), open_producer(options, settings, folder) as opened:
+    with (
+        Interface.of(produce, {"--with": "restrictions"}).errors(),
+        open_producer(options, settings, folder) as opened,
+    ):
         producer = opened.with_filter(
             lambda done: on_progress("read reference faces", done, None), on_progress
         )
@@ -138,32 +137,6 @@ def produce(
             LOG.warning(warning)
         with produce_batch(producer, folder, on_progress, restores_images=True) as batch:
             return batch
-
-
-@contextmanager
-def _errors_naming_keywords() -> Iterator[None]:
-    """Let an error name the keywords of `produce` in place of the command's options. Commands in it stay whole."""
-    try:
-        yield
-    except ExplainedError as error:
-        error.message = _with_keywords(error.message)
-        steps = [
-            Step(
-                *(part if isinstance(part, Command) else _with_keywords(part) for part in step.parts),
-                kind=step.kind,
-            )
-            for step in error.steps
-        ]
-        error.advice = Plan(*steps)
-        raise
-
-
-def _with_keywords(text: str) -> str:
-    def spell(found: re.Match[str]) -> str:
-        keyword = (found["option"] or "").replace("-", "_")
-        return f"`{keyword}`" if keyword in inspect.signature(produce).parameters else found[0]
-
-    return re.sub(r"`[^`]*`|(?<!\S)--(?P<option>[a-z-]+)", spell, text)
 
 
 def _path(given: str | os.PathLike[str]) -> Path:

@@ -11,9 +11,10 @@ from typing import Final, Self
 
 from facechain.consensus.audit.privacy_claims import UNRELIABLE_COMPARISON
 from facechain.consensus.withhold_or_erase_requests import Publication
-from facechain.media.disclosure import LEAVE_OUT, Disclosure, Options, Refusal
+from facechain.media.disclosure import Disclosure, Refusal
 from facechain.media.files.generator_verdict import GeneratorVerdict
 from facechain.media.files.image_finder import join_names
+from facechain.media.option_advice import LEAVE_OUT, Options
 
 from .known_images import Known
 

@@ -43,7 +43,7 @@ async def check_sizes(client: NodeApi, draft: Draft, files: Mapping[bytes, tuple
         raise RefusedError(
             f"nothing was signed, because the node accepts images of at most {limit:,} bytes: {join_names(names)}",
             advice="save these images as smaller files, ask the node's operator to raise the max_image_mib setting, "
-            "or register the batch without its files by adding --no-objects (in Python, `upload=False`)",
+            "or register the batch without its files by adding --no-objects",
         )
 
 

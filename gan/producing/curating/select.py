@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import batched
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -31,6 +31,7 @@ from facechain.media.dataset.selections import AUTHOR_DETAIL, FROM_DETAIL, MANIF
 from facechain.media.dataset.table import write_metadata
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.media.files.image_finder import join_names
+from facechain.media.option_advice import Interface
 from facechain.media.privacy.known_images import KnownImages
 from facechain.system.files.bounded_read import read_file
 from facechain.system.files.synced import close_to_others
@@ -65,6 +66,15 @@ class SelectedBatch:
         return str(self.path)
 
 
+class Selection(NamedTuple):
+    """Which images to keep. `select` explains the fields."""
+
+    keep: Named | Iterable[Named] | None
+    drop: Named | Iterable[Named]
+    with_labels: str | Iterable[str]
+    without_labels: str | Iterable[str]
+
+
 def select(
     batch: str | os.PathLike[str],
     out: str | os.PathLike[str],
@@ -96,22 +106,32 @@ def select(
         ConfigError: an image or a label is unknown, or no image is left.
         BatchFolderError: a chosen image has changed, `batch` is not an intact batch folder, or `out` exists.
     """
-    original, out = open_original(Path(batch).expanduser()), Path(out).expanduser()
+    choice = Selection(keep=keep, drop=drop, with_labels=with_labels, without_labels=without_labels)
+    with Interface.of(select, {"--with": "with_labels", "--without": "without_labels"}).errors():
+        root = None if data_dir is None else Path(data_dir).expanduser()
+        return write_selection(Path(batch).expanduser(), Path(out).expanduser(), choice, root, on_progress)
+
+
+def write_selection(
+    batch: Path, out: Path, choice: Selection, data_dir: Path | None, on_progress: Progress
+) -> SelectedBatch:
+    """Do the work of `select`, with errors that name the options of the command."""
+    original = open_original(batch)
     if out.resolve().is_relative_to(original.path.resolve()):
         raise ConfigError(
             f"{out} would change the batch {original.path}", advice="choose an --out outside it"
         )
     chooser = Chooser(original)
     chosen = chooser.present()
-    if keep is not None:
-        if gone := sorted((kept := chooser.named(_several(keep))) - chosen):
+    if choice.keep is not None:
+        if gone := sorted((kept := chooser.named(_several(choice.keep))) - chosen):
             Messages().warn(
                 f"these images were deleted or withdrawn: {join_names(list(map(image_name, gone)))}"
             )
         chosen &= kept
-    chosen -= chooser.named(_several(drop))
-    chosen.intersection_update(*map(chooser.labelled, _several(with_labels)))
-    chosen.difference_update(*map(chooser.labelled, _several(without_labels)))
+    chosen -= chooser.named(_several(choice.drop))
+    chosen.intersection_update(*map(chooser.labelled, _several(choice.with_labels)))
+    chosen.difference_update(*map(chooser.labelled, _several(choice.without_labels)))
     if not chosen:
         raise ConfigError(f"none of the {len(original.records):,} images of {original.path} would be left")
     places = [place for place, record in enumerate(original.records) if record.generator_index in chosen]
