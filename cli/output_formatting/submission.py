@@ -105,7 +105,7 @@ def plan_lines(
     if is_public and not request.upload:
         files = "not uploaded: the hashes are public, and the files may be uploaded later"
     author = author_text(request.author, author_name) if request.author else "not chosen yet; pass --key"
-    from facechain.client.batch.provenance_stages import is_statement_id
+    from facechain.media.dataset.stage_records import is_statement_id
 
     has_earlier_model = plan.model is not None and is_statement_id(plan.model)
     rows: list[tuple[str, object]] = [] if plan.title is None else [("title", plan.title)]

@@ -92,7 +92,7 @@ def cluster(
 
     With --from, no new clusters are formed. Each image goes to the nearest of the earlier centroids.
     """
-    from facechain.gan.base.provenance_records import extend, write_stages
+    from facechain.gan.base.provenance_records import write_stages
     from facechain.gan.base.result_folders import check_result_folder
     from facechain.gan.models.generators.copy_details import is_framed_as_portrait
     from facechain.gan.models.latents import parse_seed
@@ -102,6 +102,7 @@ def cluster(
         write_umap,
     )
     from facechain.gan.producing.clusters.stage_record import clustering_record, stages_before_clustering
+    from facechain.media.dataset.stage_records import extend
     from facechain.media.privacy.known_images import KnownImages
 
     check_result_folder(out)

@@ -227,7 +227,7 @@ class _Request:
 
 
 def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str, Any] | None) -> None:
-    from facechain.gan.base.provenance_records import extend, write_stages
+    from facechain.gan.base.provenance_records import write_stages
     from facechain.gan.measuring.metrics import evaluate as evaluation
     from facechain.gan.measuring.metrics.merge_evaluations import (
         check_out_folder,
@@ -249,6 +249,7 @@ def _evaluate_generator(source: str | Path, request: _Request, earlier: dict[str
     from facechain.gan.training.collapse import Distinctness
     from facechain.gan.training.run_verdict import FEW_FACES
     from facechain.media.dataset.layout import STAGE_FILE
+    from facechain.media.dataset.stage_records import extend
     from facechain.system.files.locks import take_turn
 
     data, out, (loaded, stages) = request.data, request.out, open_any_generator(source)

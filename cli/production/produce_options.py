@@ -134,7 +134,7 @@ def check_options(
     batch: BatchOptions, request: SubmitRequest, *, submit: bool, key: str | None, data_dir: DataDir
 ) -> None:
     """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
-    from facechain.gan.base.provenance_records import is_statement_id
+    from facechain.media.dataset.stage_records import is_statement_id
 
     if submit and key is not None:
         ledger_key_info(data_dir, key)

@@ -4,8 +4,9 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from facechain.media.dataset.stage_records import StageRecord
+
 from .batch_rejection import BatchRejected
-from .provenance_stages import StageDraft
 
 
 class BatchFields:
@@ -40,7 +41,7 @@ class BatchFields:
             raise self._refuse(name, "64 lower-case hex digits")
         return bytes.fromhex(value)
 
-    def reference(self, name: str, stages: Sequence[StageDraft]) -> str | None:
+    def reference(self, name: str, stages: Sequence[StageRecord]) -> str | None:
         value = self.content.get(name)
         if value is None:
             return None

@@ -28,6 +28,7 @@ from facechain.media.dataset.layout import (
     find_batches,
 )
 from facechain.media.dataset.selections import select_advice, selected_from
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES, origin_of_source
 from facechain.media.watermark.registration_code import NUMBERING_FILE
 from facechain.node.wire.limits import SMALLEST_LIMIT_BYTES
@@ -41,7 +42,7 @@ from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .private_content import PrivateContent, verdict_on_files
-from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
+from .provenance_stages import MODEL_LABEL, model_stage, read_stage_list
 from .recognize_anonymized import model_runs, select_anonymized
 from .watermark_seeds_and_numbers import find_numbers, indices_of
 
@@ -87,7 +88,7 @@ class BatchFolder:
     """The hash that a private batch registers instead of its secret random seed. None if there is no such hash."""
     micro_batch: int
     manifest_hash: bytes
-    stages: tuple[StageDraft, ...]
+    stages: tuple[StageRecord, ...]
     model: str | None
     clustering: str | None
     filter: str | None
@@ -383,7 +384,7 @@ def _sidecars(source: Source) -> frozenset[str]:
     return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
 
 
-def _stages_beside(source: Source, attached: frozenset[str]) -> tuple[StageDraft, ...]:
+def _stages_beside(source: Source, attached: frozenset[str]) -> tuple[StageRecord, ...]:
     """Load the images' provenance (such as the model's training) from the stage.json next to them, if it exists."""
     name = _top_folder(source) + STAGE_FILE
     if name not in source.names:
@@ -394,7 +395,7 @@ def _stages_beside(source: Source, attached: frozenset[str]) -> tuple[StageDraft
     return read_stage_list(content.get("stages"), source.describe(name))
 
 
-def _last(stages: Sequence[StageDraft], stage_type: str) -> str | None:
+def _last(stages: Sequence[StageRecord], stage_type: str) -> str | None:
     labels = [stage.label for stage in stages if stage.stage_type.label == stage_type]
     return labels[-1] if labels else None
 
@@ -536,7 +537,7 @@ def _check_perceptual_hashes(source: Source, phashes: bytes, *, is_required: boo
         )
 
 
-def _commitment(stages: Sequence[StageDraft]) -> bytes | None:
+def _commitment(stages: Sequence[StageRecord]) -> bytes | None:
     """Return the hash of the secret seed that generated the images, as their provenance states it; else None."""
     for stage in reversed(stages):
         text = dict(stage.details).get("seed_commitment", "")

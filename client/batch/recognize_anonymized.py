@@ -27,6 +27,7 @@ from facechain.media.anonymization.anonymization_json import (
     SHEET_FILE,
     AnonymizationRecord,
 )
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.file_origin import anonymization_record_above
 from facechain.media.marks.generator_model import Model
 from facechain.system.files.file_sources import Source, read_path
@@ -35,7 +36,7 @@ from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
 from .image_folder import PlainImages
 from .image_list_as_folder import ListedImages
-from .provenance_stages import StageDraft, model_stage
+from .provenance_stages import model_stage
 
 COVERS_LABEL: Final = "covers"
 COVERS_NAME: Final = "facechain face covers"
@@ -48,7 +49,7 @@ The batch's provenance statement has room to list only this many.
 
 def select_anonymized(
     path: Path, source: Source, found: PlainImages
-) -> tuple[PlainImages, tuple[StageDraft, ...]] | None:
+) -> tuple[PlainImages, tuple[StageRecord, ...]] | None:
     """If a folder holds output of `facechain anonymize`, select the images in which a face was replaced or covered.
 
     Return those images, and the unsigned stages that describe the anonymisation. Every other
@@ -92,7 +93,7 @@ def select_anonymized(
     return replace(found, images=images, left_out=tuple(left_out), stand_in_files=portraits), tuple(stages)
 
 
-def model_runs(images: Sequence[ImageFacts], stages: Sequence[StageDraft]) -> tuple[tuple[int, str], ...]:
+def model_runs(images: Sequence[ImageFacts], stages: Sequence[StageRecord]) -> tuple[tuple[int, str], ...]:
     """Return which of `stages` describes which images, as (number of consecutive images, label); empty for one stage."""
     labels = (COVERS_LABEL if image.has_covered_faces else stages[0].label for image in images)
     return tuple((len(list(run)), label) for label, run in groupby(labels)) if len(stages) > 1 else ()
@@ -110,7 +111,7 @@ def _by_kind(images: Sequence[ImageFacts]) -> list[list[ImageFacts]]:
     return [group for group in groups if group]
 
 
-def _covers_stage(details: tuple[tuple[str, str], ...]) -> StageDraft:
+def _covers_stage(details: tuple[tuple[str, str], ...]) -> StageRecord:
     return replace(model_stage(Model(name=COVERS_NAME)), label=COVERS_LABEL, details=tuple(sorted(details)))
 
 
@@ -150,7 +151,7 @@ def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
     )
 
 
-def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, tuple[StageDraft, ...]] | None:
+def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, tuple[StageRecord, ...]] | None:
     marked = [
         image
         for image in found.images
@@ -180,7 +181,7 @@ def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, tuple[St
 
 def _stage(
     path: Path, counts: Counter[tuple[bytes | None, str | None]], details: tuple[tuple[str, str], ...]
-) -> StageDraft:
+) -> StageRecord:
     """Build the unsigned provenance statement that says which anonymiser models replaced the faces in a batch.
 
     `counts` maps (hash of the model's weights, id of the set of replacement portraits) to a number of images.

@@ -22,10 +22,11 @@ from facechain.consensus.base.steps import Command, Step, StepKind
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_STAGE_DETAILS, MAX_VALUE_BYTES
 from facechain.media.dataset.cards.v2 import PORTRAITS_TERMS
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.dataset.title import TITLE_DETAIL, TITLE_STAGE_NAME, checked_title, title_in
 
 from .batch_rejection import BatchRejected
-from .provenance_stages import MODEL_LABEL, STAGES_MAX, StageDraft, mark_terms, model_stage
+from .provenance_stages import MODEL_LABEL, STAGES_MAX, mark_terms, model_stage
 
 if TYPE_CHECKING:
     from facechain.media.marks.generator_model import Model
@@ -71,12 +72,12 @@ def with_details(folder: BatchFolder, added: Mapping[str, str], *, option: str) 
     )
 
 
-def _empty_stage(folder: BatchFolder) -> StageDraft:
+def _empty_stage(folder: BatchFolder) -> StageRecord:
     """Return a stage for a batch without clusters. The manifest's hash keeps other batches from sharing it."""
     label = TITLE_DETAIL
     while any(stage.label == label for stage in folder.stages):
         label = f"batch-{label}"
-    return StageDraft(
+    return StageRecord(
         label=label,
         stage_type=StageType.CLUSTERING,
         artifact=folder.manifest_hash,

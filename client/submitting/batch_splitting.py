@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Final
 
-from facechain.client.batch.provenance_stages import resolve
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, ImageBatch
 from facechain.consensus.statement import ABSENT, BatchHeader, group_id, seed_commitment
+from facechain.media.dataset.stage_records import resolve
 
 if TYPE_CHECKING:
     from facechain.client.submitting.outbox.store import Draft

@@ -60,11 +60,11 @@ from .statement_signing import sign_now
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.batch.provenance_stages import StageDraft
     from facechain.client.submitting.outbox.store import OutboxBatch
     from facechain.client.submitting.removals.pending_erasures import PendingErasures
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.media.dataset.stage_records import StageRecord
 
 
 class StatementSender:
@@ -173,7 +173,7 @@ class StatementSender:
             await self._check_not_superseded(statement)
             await self._send(statement)
 
-    async def _send_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
+    async def _send_stage(self, stage: StageRecord, item: StatementProgress, ids: dict[str, bytes]) -> None:
         network, author = self.batch.genesis.network_id, self.batch.keys[0]
         saved = stage.payload(ids)
         payload = replace(saved, details=publishable_details(saved.details, self.batch.draft.stages))

@@ -64,10 +64,6 @@ class PrivacyError(ExplainedError):
     exit_code = ExitCode.REFUSED
 
 
-class StageError(ExplainedError):
-    """The provenance record of a pipeline step is invalid, for example too large or based on an unknown step."""
-
-
 class ImageStoreError(ExplainedError):
     """An image file cannot be written to or read from an image store, or the stored file was altered."""
 

@@ -8,9 +8,10 @@ from typing import Final
 
 from facechain.media.dataset import layout
 from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.stage_records import StageError, StageRecord
 
-from .errors import ConfigError, StageError
-from .provenance_records import StageRecord, read_stages
+from .errors import ConfigError
+from .provenance_records import read_stages
 
 _CHART_NAMES: Final = frozenset(
     {

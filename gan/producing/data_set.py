@@ -18,7 +18,6 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import CheckpointError, ConfigError
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.base.provenance_records import (
-    StageRecord,
     find_label,
     make_details,
     recorded_terms,
@@ -40,6 +39,7 @@ from facechain.media.dataset.layout import (
 from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
 from facechain.media.dataset.published_labels import PublishedLabels
 from facechain.media.dataset.published_model import PublishedModel
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.dataset.table import CLUSTER, FILE_NAME, encode_rows, write_encoded_rows
 from facechain.media.dataset.title import TITLE_DETAIL
 from facechain.media.portraits.options import PortraitOptions

@@ -15,9 +15,9 @@ from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Records
 from facechain.gan.base.errors import BatchFolderError
 from facechain.gan.base.json_files import canonical_json
-from facechain.gan.base.provenance_records import StageRecord, extend
 from facechain.media.dataset.batch_file import FORMAT
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
+from facechain.media.dataset.stage_records import StageRecord, extend
 from facechain.media.files.file_origin import ORIGIN_FIELD, REAL_FACES
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.system.files.atomic_write import sync_folder

@@ -4,7 +4,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.generators.generation import (
     DEFAULT_MICRO_BATCH,
     AnyGenerator,
@@ -14,6 +13,7 @@ from facechain.gan.models.generators.generation import (
 from facechain.gan.models.generators.load_generator import DEFAULT_GENERATOR, open_any_generator, run_folder
 from facechain.gan.models.generators.onnx_generator import OnnxGenerator
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.portraits.options import PortraitOptions
 
 from .messages import Messages

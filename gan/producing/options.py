@@ -16,8 +16,8 @@ from facechain.system.data_dir import DataDir, usual_data_dir
 from .messages import Messages
 
 if TYPE_CHECKING:
-    from facechain.gan.base.provenance_records import StageRecord
     from facechain.media.dataset.seed_store import SeedUse
+    from facechain.media.dataset.stage_records import StageRecord
     from facechain.media.marks.generator_model import Model
     from facechain.media.privacy.known_images import KnownImages
     from facechain.media.watermark.interface import Watermarks

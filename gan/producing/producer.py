@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from facechain.gan.base.errors import ConfigError
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.generators.generation import portrait_options_for
 from facechain.gan.models.generators.lineage import is_weak_for_people, remember_generator
 from facechain.gan.models.recognition.real_people import Progress
@@ -30,6 +29,7 @@ from facechain.media.dataset.layout import BATCH_FILE
 from facechain.media.dataset.local_names import neutral_names
 from facechain.media.dataset.published_model import RISKS
 from facechain.media.dataset.seed_store import SeedStore
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.disclosure import Disclosure, Refusal
 from facechain.media.errors import CropsRefusedError, MarkError, UnfilteredRefusedError
 from facechain.media.files.generator_verdict import GeneratorVerdict

@@ -14,8 +14,6 @@ from facechain.consensus.payloads import MAX_VALUE_BYTES
 from facechain.consensus.statement import seed_commitment
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.provenance_records import (
-    StageRecord,
-    extend,
     find_label,
     make_details,
     make_record,
@@ -31,6 +29,7 @@ from facechain.gan.producing.clusters.clustering import Clustering
 from facechain.gan.producing.clusters.stage_record import clustering_record
 from facechain.gan.producing.existing_images.image_folder import ImageFolder
 from facechain.gan.producing.filtering.release_filter import ReleaseFilter
+from facechain.media.dataset.stage_records import StageRecord, extend
 from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
 from facechain.media.marks.generator_model import VERSION_DETAIL, Model
 from facechain.media.pixels.copies import CopyOptions

@@ -28,10 +28,10 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import BatchFolderError, ImageStoreError
 from facechain.gan.base.json_files import canonical_json, read_document
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.folder_damage import has_short_description, is_damaged
 from facechain.media.dataset.layout import BATCH_FILE, IMAGES, ROUNDS_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.errors import SigningError
 from facechain.system.errors import ExplainedError, FileRejected
 from facechain.system.files.atomic_write import Durability, sync_folder, write_file

@@ -13,7 +13,7 @@ from facechain.consensus.audit.model_terms import joined_terms
 from facechain.consensus.audit.privacy_claims import FilterReference
 from facechain.consensus.latent_vectors import SEED_BYTES
 from facechain.gan.base.errors import ConfigError
-from facechain.gan.base.provenance_records import StageRecord, terms_of, training_record
+from facechain.gan.base.provenance_records import terms_of, training_record
 from facechain.gan.models.generators.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
 from facechain.gan.models.generators.generation import (
     AnyGenerator,
@@ -49,6 +49,7 @@ from facechain.gan.real_faces.reading_rules import LATEST_RULES, ReadingRules
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, GeneratorVerdict
 from facechain.media.marks.generator_model import Model
 from facechain.system.errors import ExplainedError

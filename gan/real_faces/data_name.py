@@ -13,9 +13,10 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_NAME_BYTES
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.json_files import canonical_json, read_document
-from facechain.gan.base.provenance_records import StageRecord, make_details, read_stages, write_stages
+from facechain.gan.base.provenance_records import make_details, read_stages, write_stages
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import NAME_KIND, NEUTRAL_NAME, NameKind
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.system.errors import ExplainedError
 from facechain.system.files.atomic_write import write_file
 

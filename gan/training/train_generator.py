@@ -41,13 +41,7 @@ from facechain.gan.base.device import Device
 from facechain.gan.base.errors import ConfigError, PrivacyError
 from facechain.gan.base.json_files import canonical_json, read_document, read_rows, write_rows
 from facechain.gan.base.plots import loss_curves
-from facechain.gan.base.provenance_records import (
-    StageRecord,
-    make_record,
-    read_stages,
-    stages_document,
-    write_stages,
-)
+from facechain.gan.base.provenance_records import make_record, read_stages, stages_document, write_stages
 from facechain.gan.models.checkpoints import (
     CHECKPOINTS,
     GENERATOR_FILE,
@@ -102,6 +96,7 @@ from facechain.gan.training.dp.person_guarantee import (
 )
 from facechain.gan.training.dp.secret_noise import SecretFolder
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.generator_verdict import UNKNOWN_DATA, VERDICT_FIELD, GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.privacy.facts import unfiltered_rows

@@ -27,13 +27,14 @@ from facechain.client.base.responses import (
 )
 from facechain.client.batch.batch_reader import read_batch
 from facechain.client.batch.batch_rejection import BatchRejected
-from facechain.client.batch.provenance_stages import StageDraft, read_stage_list
+from facechain.client.batch.provenance_stages import read_stage_list
 from facechain.client.submitting.outbox.store import Draft, OutboxBatch
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.dataset.file_list import FORMAT, FileList, ListedFile, encode_list
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
 from facechain.node.keys.owner_only_files import FILE_MODE
@@ -253,7 +254,7 @@ def _read_stages(data: bytes) -> None:
 
 
 def _draft() -> Draft:
-    stage = StageDraft(
+    stage = StageRecord(
         label="training", stage_type=StageType.TRAINING, artifact=bytes(32), inputs=(), name="n", details=()
     )
     return Draft(

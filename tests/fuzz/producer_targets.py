@@ -6,11 +6,12 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.errors import ConfigError, StageError
-from facechain.gan.base.provenance_records import StageRecord, read_stages, write_stages
+from facechain.gan.base.errors import ConfigError
+from facechain.gan.base.provenance_records import read_stages, write_stages
 from facechain.gan.models.config import from_json, to_json
 from facechain.gan.models.presets import find_preset
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.stage_records import StageError, StageRecord
 
 from .target import Form, Target, check_again
 

@@ -11,7 +11,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import Records
 from facechain.consensus.statement import group_id
 from facechain.gan.base.device import Device
-from facechain.gan.base.provenance_records import StageRecord, extend, write_stages
+from facechain.gan.base.provenance_records import write_stages
 from facechain.gan.measuring.metrics.evaluate import (
     EvaluationOptions,
     evaluate,
@@ -27,6 +27,7 @@ from facechain.gan.producing.options import BatchOptions
 from facechain.gan.producing.source import BatchSource
 from facechain.gan.real_faces.datasets import open_dataset
 from facechain.gan.research.ablation import ClusterRow, TrainingRow, write_ablation
+from facechain.media.dataset.stage_records import StageRecord, extend
 from support.batch_folders import make_batch
 from support.faces import made_faces, write_zip
 

@@ -10,9 +10,9 @@ import numpy as np
 import pytest
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.producing.folder import BatchFacts
 from facechain.gan.real_faces.datasets import Pixels
+from facechain.media.dataset.stage_records import StageRecord
 from support.api_thread import ApiThread
 from support.batch_folders import encode_images, write_batch_folder
 from support.chain import make_genesis

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.client.base.responses import Fields
-from facechain.client.batch.provenance_stages import is_statement_id, resolve
 from facechain.consensus.audit.privacy_claims import (
     DescribedStage,
     public_data_name,
     reveals_digest,
 )
+from facechain.media.dataset.stage_records import is_statement_id, resolve
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.responses import Fields
-from facechain.client.batch.provenance_stages import StageDraft, is_statement_id
 from facechain.client.submitting.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.store import Draft, Outbox, drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
@@ -29,6 +28,7 @@ from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.base.steps import Command, Step, joined
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.media.dataset.local_names import NAME_KIND
+from facechain.media.dataset.stage_records import StageRecord, is_statement_id
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -53,7 +53,7 @@ def named_stages(draft: Draft) -> list[str]:
 
 
 def known_stages(
-    outbox: Outbox, network: bytes, author: bytes, stages: Sequence[StageDraft]
+    outbox: Outbox, network: bytes, author: bytes, stages: Sequence[StageRecord]
 ) -> dict[str, bytes]:
     """Return by label the ids of those `stages` that `author` has submitted before, and would not sign again."""
     ids: dict[str, bytes] = {}
@@ -65,7 +65,7 @@ def known_stages(
 
 
 async def withdrawn_twins(
-    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft]
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageRecord]
 ) -> list[Fields]:
     """Return the withdrawn stages of `author` and its predecessors that cover the weights or the data of `stages`.
 
@@ -86,7 +86,7 @@ async def withdrawn_twins(
 
 async def check_models(
     client: NodeApi,
-    stages: Sequence[StageDraft],
+    stages: Sequence[StageRecord],
     ids: Mapping[str, bytes],
     named: Iterable[str],
     data_dir: Path | None = None,
@@ -122,7 +122,7 @@ async def check_models(
 
 
 async def check_model_is_valid(
-    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], model: str
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageRecord], model: str
 ) -> None:
     """Raise `ModelWithdrawnError` if `author` can register no more images of `model`, a label of `stages` or an id."""
     ids = await in_thread(known_stages, outbox, (await client.status()).network_id, author, stages)
@@ -131,7 +131,7 @@ async def check_model_is_valid(
 
 
 async def check_planned_model(
-    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], model: str | None
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageRecord], model: str | None
 ) -> None:
     """Raise `ModelWithdrawnError` before a batch is generated, if it would be refused afterwards.
 
@@ -212,7 +212,7 @@ class EarlierStage:
 
 
 async def earlier_stages(
-    client: NodeApi, authors: Sequence[bytes], stages: Sequence[StageDraft]
+    client: NodeApi, authors: Sequence[bytes], stages: Sequence[StageRecord]
 ) -> list[EarlierStage]:
     """Return the stages of `authors` that have the same data or weights as one of `stages`."""
     found: list[EarlierStage] = []
@@ -231,13 +231,13 @@ async def earlier_stages(
     return found
 
 
-def _has_known_hash(stage: StageDraft) -> bool:
+def _has_known_hash(stage: StageRecord) -> bool:
     """Return whether a stage describes weights or training data, and states their hash."""
     return stage.stage_type.label in STAGE_NAMES and stage.artifact != ZERO_HASH
 
 
 async def _with_same_artifact(
-    client: NodeApi, author: bytes, stage: StageDraft
+    client: NodeApi, author: bytes, stage: StageRecord
 ) -> AsyncIterator[tuple[Fields, Fields]]:
     """Yield the list entry and the content of each stage by `author` with the type and the hash of `stage`."""
     query = {"step": stage.stage_type.label, "author": author.hex(), "limit": str(PAGE_STAGES)}

@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from facechain.client.base.errors import CheckFailedError, RefusedError
 from facechain.client.batch.batch_rejection import BatchRejected
-from facechain.client.batch.provenance_stages import StageDraft, read_stage_list
+from facechain.client.batch.provenance_stages import read_stage_list
 from facechain.consensus.audit.batch_versions import predecessor_in, version_key
 from facechain.consensus.audit.model_terms import image_terms
 from facechain.consensus.base.bounded_json import parse_json
@@ -53,6 +53,7 @@ from facechain.media.built_in_generators import (
 from facechain.media.dataset.label_digest import DIGEST_DETAIL
 from facechain.media.dataset.published_model import PublishedModel
 from facechain.media.dataset.selections import AUTHOR_DETAIL
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.dataset.title import title_in
 from facechain.node.repair_advice import command_in
 from facechain.system.command_lines import join_words
@@ -118,7 +119,7 @@ class Draft:
     seed_commitment: bytes | None
     micro_batch: int
     manifest_hash: bytes
-    stages: tuple[StageDraft, ...]
+    stages: tuple[StageRecord, ...]
     model: str | None
     clustering: str | None
     filter: str | None

@@ -13,7 +13,7 @@ from facechain.gan.base.device import Device, full_precision
 from facechain.gan.base.errors import CheckpointError, DatasetError
 from facechain.gan.base.json_files import canonical_json
 from facechain.gan.base.plots import histogram_comparison, roc_curve
-from facechain.gan.base.provenance_records import StageRecord, find_label, make_details
+from facechain.gan.base.provenance_records import find_label, make_details
 from facechain.gan.models.checkpoints import STATE_FILE, checkpoint_folder, load_state, state_tensors
 from facechain.gan.models.config import LossKind, from_json
 from facechain.gan.models.generators.generation import AnyGenerator
@@ -24,6 +24,7 @@ from facechain.gan.real_faces.decode_image import RESIZER
 from facechain.gan.real_faces.framing_check import framing_difference
 from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE
 from facechain.gan.training.training_data import TrainingData
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.system.files.atomic_write import write_atomically
 from facechain.system.files.synced import make_folders
 

@@ -16,7 +16,7 @@ from facechain.consensus.audit.privacy_claims import data_commitment
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import ConfigError, DatasetError
-from facechain.gan.base.provenance_records import StageRecord, training_record
+from facechain.gan.base.provenance_records import training_record
 from facechain.gan.base.result_folders import check_result_folder, face_folder, folder_stages, is_chart
 from facechain.gan.models.generators.copy_details import is_framed_as_celeba_32, is_framed_as_portrait
 from facechain.gan.real_faces.datasets import IMAGE_SUFFIXES, FaceSet, Pixels, split_by_identity
@@ -34,6 +34,7 @@ from facechain.gan.real_faces.list_files import File, list_files
 from facechain.gan.real_faces.reading_rules import LATEST_RULES, READING_RULES, ReadingRules
 from facechain.media.built_in_generators import built_in_generator
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.pixels.open_image import open_with_pillow
 
 from .evaluate import Evaluation, EvaluationOptions, OnProgress, measure_images, real_samples, sample_facts

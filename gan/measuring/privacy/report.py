@@ -26,7 +26,6 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import FilterError, MissingPackageError, PrivacyError
 from facechain.gan.base.provenance_records import (
-    StageRecord,
     find_label,
     make_details,
     make_record,
@@ -68,6 +67,7 @@ from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, 
 from facechain.gan.training.train_generator import DATASET_FILE
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.model_privacy import attacks_outcome
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.system.files.locks import take_turn
 from facechain.system.install_advice import install_advice
 

@@ -17,12 +17,13 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TERMS, TRAINED_FROM
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
-from facechain.gan.base.provenance_records import StageRecord, make_details, make_record, training_record
+from facechain.gan.base.provenance_records import make_details, make_record, training_record
 from facechain.gan.models.checkpoints import GENERATOR_FILE, checkpoint_folder
 from facechain.gan.models.config import from_json
 from facechain.gan.real_faces.data_name import DataName
 from facechain.gan.real_faces.reading_rules import ReadingRules, recorded_rules
 from facechain.gan.real_faces.training_files import DATASET_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.system.errors import ExplainedError
 
 if TYPE_CHECKING:

@@ -17,12 +17,7 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import CheckpointError
 from facechain.gan.base.json_files import DOCUMENT_BYTES_MAX
-from facechain.gan.base.provenance_records import (
-    StageRecord,
-    make_record,
-    read_stages,
-    without_plain_digests,
-)
+from facechain.gan.base.provenance_records import make_record, read_stages, without_plain_digests
 from facechain.gan.real_faces.reading_rules import LATEST_RULES, READING_RULES, ReadingRules, recorded_rules
 from facechain.media.built_in_generators import (
     GENERATORS,
@@ -30,6 +25,7 @@ from facechain.media.built_in_generators import (
 )
 from facechain.media.dataset.layout import STAGE_FILE
 from facechain.media.dataset.local_names import NEUTRAL_MODEL_NAME
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.generator_verdict import FILE_FORMAT
 from facechain.system.errors import ExplainedError
 

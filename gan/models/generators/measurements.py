@@ -10,9 +10,10 @@ from typing import Final
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import CheckpointError
-from facechain.gan.base.provenance_records import StageRecord, read_stages, training_record
+from facechain.gan.base.provenance_records import read_stages, training_record
 from facechain.gan.real_faces.data_record import OPERATOR_FOLDER
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.generator_verdict import FILTER_MEASUREMENTS
 from facechain.system.files.synced import make_folders
 

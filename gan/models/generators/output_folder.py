@@ -25,11 +25,12 @@ from facechain.consensus.base.bounded_json import parse_json
 from facechain.gan.base.errors import ConfigError
 from facechain.gan.base.json_files import canonical_json, read_document
 from facechain.gan.base.provenance_records import FORMAT as STAGES_FORMAT
-from facechain.gan.base.provenance_records import StageRecord, recorded_terms, stages_document
+from facechain.gan.base.provenance_records import recorded_terms, stages_document
 from facechain.gan.real_faces.datasets import Pixels
 from facechain.media.dataset.card import CELEBA_CREDIT, FAIRFACE_CREDIT, PORTRAITS_LICENSE, PORTRAITS_TERMS
 from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.dataset.table import FILE_NAME
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.marks.origin_label import OriginLabel

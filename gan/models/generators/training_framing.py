@@ -13,7 +13,6 @@ import numpy as np
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import CheckpointError
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.portrait_code import SIDE
 from facechain.gan.real_faces.datasets import FaceSet
 from facechain.gan.real_faces.face_framing import (
@@ -24,6 +23,7 @@ from facechain.gan.real_faces.face_framing import (
     recognise_framing,
 )
 from facechain.media.built_in_generators import CELEBA_32, built_in_generator
+from facechain.media.dataset.stage_records import StageRecord
 
 from .generation import AnyGenerator, draws_portraits
 from .onnx_generator import OnnxGenerator

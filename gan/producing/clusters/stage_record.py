@@ -8,8 +8,9 @@ from numpy.typing import NDArray
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import MAX_VALUE_BYTES
-from facechain.gan.base.provenance_records import StageRecord, make_record, without_plain_digests
+from facechain.gan.base.provenance_records import make_record, without_plain_digests
 from facechain.gan.base.result_folders import folder_stages
+from facechain.media.dataset.stage_records import StageRecord
 
 from .clustering import Clustering, ClusteringOptions
 from .image_features import PIXEL_SPACE

@@ -10,7 +10,7 @@ from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TERMS
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import ZERO_HASH
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.provenance_records import StageRecord, make_record, training_record
+from facechain.gan.base.provenance_records import make_record, training_record
 from facechain.gan.producing.chunk import Chunk
 from facechain.gan.producing.data_set import batch_card
 from facechain.gan.producing.folder import BatchFacts
@@ -24,6 +24,7 @@ from facechain.media.dataset.card import (
 )
 from facechain.media.dataset.cards.v2 import NO_LICENSE
 from facechain.media.dataset.folder_damage import UNREADABLE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.dataset.table import CLUSTER, FILE_NAME, read_text
 from facechain.media.dataset.title import title_in
 

@@ -16,13 +16,13 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.image_records import Record, Records
 from facechain.consensus.statement import ABSENT
 from facechain.gan.base.errors import BatchFolderError
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.generators.generation import image_name
 from facechain.gan.producing.folder import BatchFacts, read_records
 from facechain.media.dataset import layout
 from facechain.media.dataset.batch_file import FORMAT, read_batch_file
 from facechain.media.dataset.folder_damage import REPAIR_ADVICE, UNREADABLE, has_short_description
 from facechain.media.dataset.registration_file import FolderRegistration, read_registration
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.file_origin import ORIGIN_FIELD, RANDOM_SEED_FIELD, REAL_FACES
 from facechain.media.files.generator_verdict import VERDICT_FIELD, GeneratorVerdict
 from facechain.media.files.listed_paths import OWN_LIST

@@ -21,7 +21,7 @@ from PIL import Image
 from facechain.consensus.audit.model_terms import CELEBA_TERMS
 from facechain.gan.base.errors import DatasetError
 from facechain.gan.base.json_files import DOCUMENT_BYTES_MAX
-from facechain.gan.base.provenance_records import StageRecord, recorded_terms
+from facechain.gan.base.provenance_records import recorded_terms
 from facechain.gan.real_faces.csv_tables import read_text
 from facechain.gan.real_faces.datasets import IMAGE_SUFFIXES, Pixels
 from facechain.gan.real_faces.decode_image import decode_image, on_white
@@ -40,6 +40,7 @@ from facechain.media.dataset.layout import (
     is_produced_folder,
 )
 from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.dataset.table import CLUSTER
 from facechain.media.files.file_origin import has_guessable_seed
 from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSearch

@@ -13,12 +13,12 @@ from PIL import Image, ImageOps
 
 from facechain.consensus.image_records import NO_CLUSTER
 from facechain.gan.base.errors import ReportError
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.models.expression.annotate_batch_folder import read_annotation
 from facechain.gan.models.generators.contact_sheets import RegisteredFace, contact_sheet, sample_grid
 from facechain.gan.real_faces.thumbnails import is_large
 from facechain.gan.research.expression.distribution import Distribution, distribution
 from facechain.media.dataset.layout import EXPRESSIONS_FILE
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.marks.generator_model import name_in
 
 from .batch_images import BatchImages, read_records

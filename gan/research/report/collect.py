@@ -13,7 +13,7 @@ from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.errors import ReportError
 from facechain.gan.base.json_files import PNG_BYTES_MAX, read_bounded, read_document
-from facechain.gan.base.provenance_records import StageRecord, read_stages, without_plain_digests
+from facechain.gan.base.provenance_records import read_stages, without_plain_digests
 from facechain.gan.measuring.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from facechain.gan.measuring.metrics.evaluate import REPORT_FILE, ROC_FILE
 from facechain.gan.measuring.metrics.merge_evaluations import evaluation_folder
@@ -44,6 +44,7 @@ from facechain.media.dataset.layout import (
     SCATTER_FILE,
     STAGE_FILE,
 )
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files.file_origin import origin_of_paths
 from facechain.media.files.generator_verdict import VerdictSearch
 from facechain.media.files.report_label import ReportContent

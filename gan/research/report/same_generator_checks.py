@@ -18,11 +18,11 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import RECORD_BYTES, Records
 from facechain.consensus.statement import group_id
 from facechain.gan.base.errors import ReportError
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.measuring.metrics.evaluate import REPORT_FILE
 from facechain.gan.models.checkpoints import GENERATOR_FILE
 from facechain.gan.models.generators.measurements import without_filter_figures
 from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.dataset.stage_records import StageRecord
 
 MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
 """The discriminator metrics for which an evaluation must give a confidence interval.

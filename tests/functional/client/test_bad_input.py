@@ -27,8 +27,8 @@ from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.cli.testnet.state_file import NetworkRecord
 from facechain.client.base.low_level_client import NodeApi
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.producing.folder import BatchFacts
+from facechain.media.dataset.stage_records import StageRecord
 from support.batch_folders import encode_images, write_batch_folder
 from support.deadline import wait_until
 from support.node_processes import ANY_PORT, WarmNodeProcess, error_line

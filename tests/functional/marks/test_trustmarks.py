@@ -10,10 +10,11 @@ pytest.importorskip("trustmark", reason="the extra 'trustmark' is not installed"
 
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.provenance_records import StageRecord, write_stages
+from facechain.gan.base.provenance_records import write_stages
 from facechain.gan.models.checkpoints import GENERATOR_FILE, load_generator, save_generator
 from facechain.gan.models.networks import make_generator
 from facechain.gan.models.presets import TINY
+from facechain.media.dataset.stage_records import StageRecord
 from support.commands import output
 from support.trustmarks import write_models
 

@@ -19,8 +19,9 @@ from facechain.client.batch.batch_rejection import BatchRejected
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.image_records import NO_CLUSTER
-from facechain.gan.base.provenance_records import StageRecord, write_stages
+from facechain.gan.base.provenance_records import write_stages
 from facechain.gan.producing.folder import BatchFacts
+from facechain.media.dataset.stage_records import StageRecord
 from facechain.media.files import nested_archives
 from support.batch_folders import encode_images, write_batch_folder
 from support.registry import make_png

@@ -3,15 +3,8 @@ from pathlib import Path
 import pytest
 
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.errors import StageError
-from facechain.gan.base.provenance_records import (
-    StageRecord,
-    extend,
-    find_label,
-    make_details,
-    read_stages,
-    write_stages,
-)
+from facechain.gan.base.provenance_records import find_label, make_details, read_stages, write_stages
+from facechain.media.dataset.stage_records import StageError, StageRecord, extend
 
 DATASET = StageRecord(
     label="dataset", stage_type=StageType.DATASET, name="made", details=make_details({"images": 3})

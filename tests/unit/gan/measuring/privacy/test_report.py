@@ -21,7 +21,7 @@ from facechain.cli.production.train import train
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.base.device import Device
 from facechain.gan.base.errors import CheckpointError, PrivacyError
-from facechain.gan.base.provenance_records import extend, make_record, read_stages, write_stages
+from facechain.gan.base.provenance_records import make_record, read_stages, write_stages
 from facechain.gan.measuring.privacy.membership_attacks import CALIBRATED, NEAREST
 from facechain.gan.measuring.privacy.neighbours import INCONCLUSIVE, NEARER
 from facechain.gan.measuring.privacy.report import REPORT_SEED, ReportOptions, report_on
@@ -34,6 +34,7 @@ from facechain.gan.real_faces.datasets import FaceSet, Pixels, open_dataset
 from facechain.gan.real_faces.ingest_statistics import COPY, IngestStatistics
 from facechain.gan.training import moment_matching
 from facechain.gan.training.train_generator import TrainingRun
+from facechain.media.dataset.stage_records import extend
 from support.faces import made_faces, write_zip
 from support.framed_faces import crops
 

@@ -10,7 +10,6 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.cli.output_formatting.model_rows import privacy_line
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.gan.base.provenance_records import StageRecord
 from facechain.gan.measuring.privacy.dataset_warnings_before_training import (
     NOT_ALIGNED,
     UNKNOWN_PEOPLE,
@@ -25,6 +24,7 @@ from facechain.gan.producing.filtering.face_recognition_filter import choose_fra
 from facechain.gan.real_faces.aligned_crops import is_aligned
 from facechain.gan.real_faces.datasets import split_by_identity
 from facechain.gan.real_faces.decode_image import fit
+from facechain.media.dataset.stage_records import StageRecord
 from support.faces import made_faces, write_folder
 
 NAMED = made_faces(people=220, per_person=1)
