@@ -329,11 +329,14 @@ async def version_mistakes(batch: Submission) -> list[LikelyMistake]:
     found = [] if earlier.files is None else await in_thread(_formerly_attached, folder, earlier.files)
     if folder.file_list is None:
         return found
+    if (node := batch.client) is None:
+        batch.unchecked.append("images that the earlier version registers (needs a node)")
+        return found
     with suppress(ClientError, FileRejected):  # the node may have pruned the earlier version
         if earlier.recorded_list and earlier.files is None and not request.register:
-            found += await _perhaps_attached(batch.node, folder, earlier.first_part)
+            found += await _perhaps_attached(node, folder, earlier.first_part)
         if warning := await still_claimed(
-            batch.node, earlier.first_part, folder, batch.draft, request.node_options
+            node, earlier.first_part, folder, batch.draft, request.node_options
         ):
             found.append(LikelyMistake(warning=warning, is_asked_about=False))
     return found
@@ -422,8 +425,9 @@ def _saved_from_same_folder(
             continue
         if batch.batch_id() is None or is_wholly_withdrawn(batch):
             continue
-        if not set(batch.records().file_hashes()).isdisjoint(folder.records.file_hashes()):
-            return bytes.fromhex((batch.receipt() or {})["batches"][0])
+        with suppress(CheckFailedError, OSError):
+            if not set(batch.records().file_hashes()).isdisjoint(folder.records.file_hashes()):
+                return bytes.fromhex((batch.receipt() or {})["batches"][0])
     return None
 
 

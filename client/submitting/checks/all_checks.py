@@ -120,6 +120,8 @@ QUESTIONS: Final[dict[str, Check]] = {
 async def check_submission(batch: Submission) -> None:
     """Run every check in order, and note in `batch` what they find. Raises the first refusal."""
     await _run(REFUSALS, batch)
+    if batch.unchecked:
+        batch.clearance = None
     if not await in_thread(lambda: batch.repeats):
         await _run(QUESTIONS, batch)
 
@@ -132,5 +134,5 @@ async def _run(checks: dict[str, Check], batch: Submission) -> None:
             batch.unchecked.append(f"{subject} (needs the key)")
         except _NO_ANSWER as error:
             batch.unchecked.append(f"{subject} (needs a node)")
-            if isinstance(error, UnreachableError):
+            if isinstance(error, UnreachableError) and batch.request.is_dry_run:  # it need not wait again
                 batch.client = None

@@ -30,7 +30,7 @@ class Submission:
     """A batch that has been read and described, but is not saved yet. The checks fill in the last three fields."""
 
     client: NodeApi | None
-    """None if there is no node to ask, or once it has not answered."""
+    """None if there is no node to ask, or once it has not answered a dry run."""
     outbox: Outbox
     request: SubmitRequest
     as_read: BatchFolder
@@ -40,7 +40,7 @@ class Submission:
     labels: PendingLabels
     candidate: Candidate
     clearance: Clearance | None = None
-    """None if the gate still needs the node's answer. The batch then passes it when it is delivered."""
+    """None if a refusal could not be checked. The batch then passes the gate when it is delivered."""
     mistakes: list[LikelyMistake] = field(default_factory=list)
     unchecked: list[str] = field(default_factory=list)
     """The checks that could not be made, each with the reason."""
