@@ -1,7 +1,7 @@
 """The first half of a submission, which is all that a dry run does.
 
-`prepare` reads the images, finds the earlier version and applies every check. It saves no batch, and leaves the folder as it is. The second
-half is `Submitter.send`, which asks, saves and delivers. A dry run calls `plan_of` instead.
+`prepare` reads the images, finds the earlier version and applies every check. It saves no batch, and leaves the folder
+as it is. The second half is `Submitter.send`, which asks, saves and delivers. A dry run calls `plan_of` instead.
 """
 
 from collections.abc import Awaitable, Callable

@@ -45,12 +45,8 @@ class StageRecord:
 
     def __post_init__(self) -> None:
         """Check the protocol's limits now, so that a record does not fail only when it is submitted."""
-        _check(
-            self.label != "" and not is_statement_id(self.label),
-            "label",
-            "a text that is no statement id",
-            self.label,
-        )
+        if not self.label or is_statement_id(self.label):
+            raise StageError(f"a stage needs a unique label that is not 64 hex digits, not {self.label!r}")
         _check(len(self.artifact) == len(ZERO_HASH), "artifact", "a SHA-256 hash", self.artifact.hex())
         _check(
             len(self.inputs) <= MAX_STAGE_INPUTS,
@@ -140,15 +136,11 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
     result = (*stages, *added)
     known: set[str] = set()
     for record in result:
-        _check(
-            record.label not in known, "label already taken", "a label that no other stage has", record.label
-        )
-        for reference in record.inputs:
-            _check(
-                is_statement_id(reference) or reference in known,
-                "input",
-                "a statement id or an earlier label",
-                reference,
+        if record.label in known:
+            raise StageError(f"a stage needs a unique label, but {record.label[:80]!r} is taken")
+        if unknown := [name for name in record.inputs if name not in known and not is_statement_id(name)]:
+            raise StageError(
+                f"the input {unknown[0][:80]!r} of {record.label[:80]!r} is not an earlier stage"
             )
         known.add(record.label)
     return result

@@ -170,7 +170,7 @@ DAMAGE: Mapping[str, tuple[Callable[[Path], object], str]] = {
     ),
     "a stage is no record": (
         lambda path: change_json(path / "batch.json", stages=[{}]),
-        "stage 0 is not a valid stage",
+        "stage 0: this is not a valid stage",
     ),
 }
 
@@ -189,12 +189,12 @@ def test_stage_records_that_break_a_limit_or_an_order_are_refused(tmp_path: Path
     path = produce(tmp_path / "batch")
     stages = json.loads((path / "batch.json").read_text())["stages"]
     for changed, message in (
-        ([{**stages[0], "name": "x" * 200}], "name: expected at most 128 bytes"),
+        ([{**stages[0], "name": "x" * 200}], "stage 0: .*name.*at most 128 bytes"),
         ([{**stages[0], "label": ""}], "unique label"),
         ([stages[0], stages[0]], "unique label"),
         ([stages[1]], "is not an earlier stage"),
         ([{**stages[0], "stage_type": "nap"}], "is not a valid stage record"),
-        ([{**stages[0], "details": [["b", "1"], ["a", "1"]]}], "strictly ascending"),
+        ([{**stages[0], "details": [["b", "1"], ["a", "1"]]}], "sorted keys without repeats"),
     ):
         change_json(path / "batch.json", stages=changed, model=None, clustering=None)
         with pytest.raises(BatchRejected, match=message):
