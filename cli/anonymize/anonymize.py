@@ -264,7 +264,9 @@ def anonymize(
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
         if k is not None:
             people = _read_people(Path(photos[0]), folders_are_people=folders_are_people)
-            _release(people, Path(out), k=k, marker=marker, painter=painter, as_json=as_json)
+            _release(
+                people, Path(out), k=k, marker=marker, painter=painter, data_dir=data_dir, as_json=as_json
+            )
             return
         finder = faces.open_detector()
         anonymizer = Anonymizer(
@@ -326,14 +328,28 @@ def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
 
 
 def _release(
-    faces: FaceSet, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
+    faces: FaceSet,
+    out: Path,
+    *,
+    k: int,
+    marker: Marker | None,
+    painter: FacePainter,
+    data_dir: DataDir,
+    as_json: bool,
 ) -> None:
     from facechain.gan.real_faces.person_folders import guess_warning
     from facechain.media.anonymization import release_k_anonymous
 
     warning = guess_warning(faces)
     groups = release_k_anonymous(
-        faces.images, faces.identities, out, k=k, marker=marker, painter=painter, warning=warning
+        faces.images,
+        faces.identities,
+        out,
+        k=k,
+        marker=marker,
+        painter=painter,
+        data_dir=data_dir.root,
+        warning=warning,
     )
     sizes = [len(group.people) for group in groups]
     content = {

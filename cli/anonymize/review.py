@@ -79,7 +79,7 @@ def run_and_review(
     if opens_page and private is not None and decisions is not None and not decisions.exists():
         private.create_given_file()
         say(f"created {decisions} for your decisions")
-    with open_run(photos, out, anonymizer, private, say_left_out) as run:
+    with open_run(photos, out, anonymizer, private, say_left_out, data_dir=data_dir.root) as run:
         with bars() as progress:
             report = run.finish_all(progress, workers)
         return _review(run, report) if opens_page and report.files else report

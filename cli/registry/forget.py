@@ -7,6 +7,7 @@ import click
 from facechain.cli.common.options import data_dir_option, examples, json_option
 from facechain.cli.common.output import emit
 from facechain.cli.common.path_types import PathType
+from facechain.cli.errors import RefusedError
 from facechain.system.data_dir import DataDir
 
 
@@ -25,14 +26,23 @@ def forget(*, files: tuple[Path, ...], data_dir: DataDir, as_json: bool) -> None
     The images are forgotten in this data directory and in your default one. If you give them to such a command
     again, they are remembered again.
     """
+    from facechain.media.files.image_finder import join_names
     from facechain.media.privacy.image_hashes import ImageHashes
     from facechain.media.privacy.known_images import KnownImages
 
-    real = KnownImages(data_dir.root).forget([ImageHashes.of_file(file.read_bytes()) for file in files])
+    memory, images = KnownImages(data_dir.root), [ImageHashes.of_file(file.read_bytes()) for file in files]
+    cleared = memory.forget(images)
+    refused = {at for at, known in memory.look_up(images).items() if known.is_real}
     content = {
-        "forgotten": [str(file) for at, file in enumerate(files) if at in real],
-        "unknown": [str(file) for at, file in enumerate(files) if at not in real],
+        "forgotten": [str(files[at]) for at in sorted(cleared)],
+        "unknown": [str(file) for at, file in enumerate(files) if at not in cleared and at not in refused],
     }
     lines = [f"Forgot {name}" for name in content["forgotten"]]
     lines += [f"{name} was not known as a real face" for name in content["unknown"]]
     emit(content, as_json=as_json, lines=lines)
+    if refused:
+        names = join_names([str(files[at]) for at in sorted(refused)])
+        raise RefusedError(
+            f"these images stay refused, because they are nearly the same as another that is known as real: {names}",
+            advice="if that one is synthetic too, name the file that you gave to `crop`, `train` or `anonymize`",
+        )

@@ -18,6 +18,8 @@ from facechain.media.files.generator_verdict import GeneratorVerdict, VerdictSea
 from facechain.media.files.report_label import ReportContent, read_report_label
 from facechain.media.formats.identification import format_of
 from facechain.media.marks.facts.prompts_hidden_in_pixels import has_hidden_text, read_hidden_text
+from facechain.media.pixels.frames import decoding
+from facechain.media.pixels.jpeg_end_marker import with_end_marker
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image
 from facechain.media.pixels.png_batch_decoder import has_only_pixels
 from facechain.media.privacy.image_hashes import ImageHashes
@@ -116,15 +118,27 @@ def in_attachment(name: str, data: bytes, verdict: GeneratorVerdict) -> PrivateC
     copies = [Finding.UNFILTERED_ATTACHMENT] if verdict.may_be_copies and format_of(data) is not None else []
     try:
         pixels = decode_image(data)
-    except ImageRejected:  # what cannot be decoded was never registered
-        return PrivateContent.of([(name, [*private_in(name, data), *copies])])
-    found = private_in(name, data, hides_text=has_hidden_text(pixels))
+    except ImageRejected:
+        if format_of(data) is None:
+            return PrivateContent.of([(name, private_in(name, data))])
+        found, hashes = private_in(name, data), _hashes_of_damaged(data)
+    else:
+        found = private_in(name, data, hides_text=has_hidden_text(pixels))
+        hashes = ImageHashes.of_pixels(pixels, sha256(data))
     renamed = [Finding.UNFILTERED_ATTACHMENT if what == Finding.UNFILTERED else what for what in found]
-    content = PrivateContent.of([(name, [*renamed, *copies])])
-    (pixels_hash, file_hash), fingerprint = ImageHashes.of_pixels(pixels, sha256(data))
+    content, file_hash = PrivateContent.of([(name, [*renamed, *copies])]), hashes.keys[-1]
     return replace(
-        content, attached_images={(pixels_hash, file_hash): name}, fingerprints={file_hash: fingerprint}
+        content,
+        attached_images={(hashes.keys[0], file_hash): name},
+        fingerprints={file_hash: hashes.fingerprint},
     )
+
+
+def _hashes_of_damaged(data: bytes) -> ImageHashes:
+    """Return the hashes of an image that cannot be registered. Viewers still show a JPEG that lacks its end marker."""
+    with suppress(ImageRejected), decoding():
+        return ImageHashes.of_pixels(decode_image(with_end_marker(data)), sha256(data))
+    return ImageHashes([sha256(data)])
 
 
 def in_archive(name: str, file: IO[bytes]) -> PrivateContent:

@@ -102,7 +102,9 @@ def remember_run(run: Path, index: KnownImages) -> None:
     data = Path(record.path) if record and record.path else None
     try:
         if listed:
-            index.add_once(list_key(listed), partial(_rows_from_data, data, listed, is_older=keys is None))
+            index.add_once(
+                list_key(listed), partial(_rows_from_data, index, data, listed, is_older=keys is None)
+            )
     except _DataGoneError:
         index.add_once(sha256(listed), partial(face_rows, listed, b""))
     if record and data:
@@ -112,10 +114,10 @@ def remember_run(run: Path, index: KnownImages) -> None:
 
 
 class _DataGoneError(Exception):
-    """A run's data cannot be read, or other images have taken its place."""
+    """A run's data cannot be read, or some of its images are gone."""
 
 
-def _rows_from_data(data: Path | None, listed: bytes, *, is_older: bool) -> Iterator[Row]:
+def _rows_from_data(index: KnownImages, data: Path | None, listed: bytes, *, is_older: bool) -> Iterator[Row]:
     if data is None:
         raise _DataGoneError
     real, keys = RealFaces(data), set(split_keys(listed))
@@ -126,7 +128,11 @@ def _rows_from_data(data: Path | None, listed: bytes, *, is_older: bool) -> Iter
         raise _DataGoneError from error
     if keys.isdisjoint(read):
         raise _DataGoneError
-    return chain(rows_of(Fact.REAL, keys - read), face_rows(*real.hashes()))
+    rows = chain(rows_of(Fact.REAL, keys - read), face_rows(*real.hashes()))
+    if not read.issuperset(list(split_keys(listed))[::2]):  # each file's key is followed by another
+        index.add(rows)  # the rest is learned once it is back
+        raise _DataGoneError
+    return rows
 
 
 def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_start: bool) -> Coverage:

@@ -475,6 +475,8 @@ def open_run(
     anonymizer: Anonymizer,
     review: ReviewFolder | None = None,
     on_left_out: Callable[[LeftOut], object] | None = None,
+    *,
+    data_dir: Path | None = None,
 ) -> Iterator[FolderRun]:
     """Find the photographs in `paths`, and keep the output folder `out` locked during a `with` block."""
     target, method = location_of(out), anonymizer.method
@@ -484,7 +486,7 @@ def open_run(
         folder.stand_in_sets[anonymizer.stand_ins.digest] = anonymizer.stand_ins.file_hashes
     if review is not None:
         review.check_outside(target)
-    (memory := KnownImages()).check_writable()
+    (memory := KnownImages(data_dir)).check_writable()
     with (
         folder.opened(),
         nullcontext() if review is None else review.opened(),

@@ -69,6 +69,7 @@ def release_k_anonymous(
     marker: Marker | None = None,
     painter: FacePainter | None = None,
     warning: str | None = None,
+    data_dir: Path | str | None = None,
 ) -> tuple[Group, ...]:
     """Write one synthetic face for each group of k to 2k - 1 similar people, and a table of the groups' sizes.
 
@@ -81,6 +82,7 @@ def release_k_anonymous(
         painter: the model that generates the faces; by default, the one that comes with facechain.
         warning: a caveat about how the images were assigned to people. It is saved as `warning.txt` in the
             folder, so that recipients see it.
+        data_dir: the data directory in which the faces are remembered, besides the default one.
 
     Raises:
         ConfigError: an image has no name in `people`, or there are fewer than k people.
@@ -89,7 +91,7 @@ def release_k_anonymous(
     folder, painter, rng = Path(out), painter or shipped_painter(), np.random.default_rng()
     _check_arguments(images, people, k)
     check_empty(folder)
-    KnownImages().add(
+    KnownImages(None if data_dir is None else Path(data_dir)).add(
         row for image in images for row in ImageHashes.of_pixels(Pixels.from_array(image)).real_rows()
     )
     names, person = np.unique(np.array(people, dtype=object), return_inverse=True)

@@ -175,23 +175,28 @@ class KnownImages:
             self._change(lambda database: _delete(database, fact, keys))
 
     def forget(self, images: Sequence[Image]) -> set[int]:
-        """Stop counting images and their marked copies as real faces. Return the positions of those that counted."""
+        """Stop counting images and their marked copies as real faces. Return the positions of those that are cleared.
+
+        An image that only resembles a real face stays refused, because clearing it would unprotect that face.
+        """
         real = {at for at, known in self.look_up(images).items() if known.is_real}
         keys = {key for own, _ in images for key in own}
-        same = keys.union(self._with_links(keys, [Fact.SAME_AS]))
-        fingerprints = [fingerprint for _, fingerprint in images if fingerprint]
+        same, exact = keys.union(self._with_links(keys, [Fact.SAME_AS])), self.find(keys, Fact.REAL)
+        # The same pixels in another file have their fingerprint under that file's hash.
+        fingerprints = [fingerprint for own, fingerprint in images if fingerprint and exact.keys() & own]
 
         def delete(database: Connection) -> None:
             stored = {
                 value for rows in select(database, same, [Fact.FINGERPRINT]).values() for _, value in rows
             }
-            remove_fingerprints(database, stored.union(*find_fingerprints(database, fingerprints).values()))
+            near = find_fingerprints(database, fingerprints).values()
+            remove_fingerprints(database, stored | (set(fingerprints) & set[bytes]().union(*near)))
             _delete(database, Fact.REAL, same)
             # A command that is given these images again must not skip them.
             database.execute("DELETE FROM facts WHERE fact = ?", (Fact.ADDED.value,))
 
         self._change(delete)
-        return real
+        return real - {at for at, known in self.look_up(images).items() if known.is_real}
 
     def _change(self, change: Callable[[Connection], None]) -> None:
         self._import_former()

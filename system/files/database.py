@@ -68,7 +68,9 @@ class Database:
 
     def exists(self) -> bool:
         """Return whether there is anything to read. A folder that this user cannot enter has nothing."""
-        with suppress(OSError):
+        with suppress(
+            FileNotFoundError, NotADirectoryError, PermissionError
+        ):  # a failing disk is no empty one
             return self.path.stat().st_size > 0
         return False
 

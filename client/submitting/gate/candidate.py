@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
@@ -121,10 +121,7 @@ class Candidate:
     def known(self) -> dict[int, Known]:
         """What is known about the images, by the positions that `name_of` takes."""
         images = ((keys, self._fingerprint(at)) for at, keys in enumerate(self._with_attached))
-        known = self.indexes[-1].look_up(images)
-        # An anonymised photograph may be attached, since that registers no hash of it.
-        attached = {at: image for at, image in known.items() if at >= len(self.images)}
-        return known | {at: replace(image, is_anonymized=False) for at, image in attached.items()}
+        return self.indexes[-1].look_up(images)
 
     def _fingerprint(self, at: int) -> bytes:
         """Return an image's perceptual hash, or no bytes if it is for the release filter to judge."""

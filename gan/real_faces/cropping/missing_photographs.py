@@ -124,7 +124,7 @@ class CropSources:
         orphans = self.orphans(folder) or []
         self.kept = orphans if answer is Answer.KEEP else sorted(set(self.kept).intersection(orphans))
         waiting = sorted(set(orphans).difference(self.kept))
-        cleared = _hashes(folder, set(self.missing).difference(waiting))
+        cleared = _hashes(folder, {*self.missing, *self.kept}.difference(waiting))
         index.remove(Fact.ORPHANED, cleared.values())
         index.add(
             rows_of(

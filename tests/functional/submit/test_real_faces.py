@@ -108,6 +108,46 @@ def test_a_generated_batch_is_left_to_the_release_filter_on_any_machine(said, da
     assert known(real).is_real
 
 
+@pytest.mark.parametrize("is_saved_again", [False, True])
+def test_a_real_face_in_a_damaged_file_is_not_attached(said, is_saved_again):
+    damaged = saved_as(face(1))[:-2]
+    remember(face(1) if is_saved_again else damaged)
+    write_tree("picked", {"a.png": face(2), "b.jpg": damaged})
+    command = "submit --batch picked --publish-folder --attach b.jpg --dry-run"
+    assert REAL in said(command, code=5)
+    write_tree("picked", {"b.jpg": saved_as(face(3))[:-2]})
+    said(command)
+
+
+def test_an_anonymised_photograph_without_its_label_is_not_attached(said):
+    result = anonymize_image(photograph(1, (100, 100, 40)), DETECTOR, replace=False).data
+    write_tree("picked", {"a.png": face(2), "b.png": file_of(np.asarray(opened(result)))})
+    assert "anonymised photographs" in said(
+        "submit --batch picked --publish-folder --attach b.png --dry-run", code=5
+    )
+
+
+def test_anonymize_remembers_in_the_data_directory_that_it_is_given(said):
+    write_tree("photos", {"a.png": face(1)})
+    said("anonymize photos --aligned --no-replace --out out --data-dir lab")
+    (default_data_dir() / "known-images.sqlite").unlink()
+    assert known(face(1), Path("lab")).is_real
+
+
+def test_a_memory_that_cannot_be_reached_stops_a_submission(said):
+    write_tree("picked", {"a.png": face(2)})
+    default_data_dir().parent.mkdir(parents=True)
+    default_data_dir().symlink_to(default_data_dir())
+    assert str(default_data_dir()) in said("submit --batch picked --dry-run", code=5)
+
+
+def test_forgetting_a_copy_leaves_its_original_protected(said):
+    write_tree("photos", {"copy.jpg": saved_as(face(1))})
+    remember(face(1))
+    assert "stay refused" in said("forget photos/copy.jpg", code=5)
+    assert known("photos/copy.jpg").is_real
+
+
 def test_forget_clears_only_the_named_files(said, capsys):
     write_tree("photos", {"synthetic.png": face(1), "real.png": face(2), "new.png": face(3)})
     remember(face(1), face(2))

@@ -8,7 +8,7 @@ from PIL import Image
 
 from facechain.gan.producing.filtering.build_release_filter import calibrate_filter
 from facechain.gan.real_faces.data_record import DataRecord, TrainedSet
-from facechain.gan.real_faces.datasets import FaceSet, open_dataset
+from facechain.gan.real_faces.datasets import FaceSet, open_dataset, remember_real
 from facechain.gan.real_faces.training_files import (
     LIST_FILE,
     coverage_of,
@@ -18,6 +18,8 @@ from facechain.gan.real_faces.training_files import (
     write_training_list,
 )
 from facechain.media.privacy.known_images import KnownImages
+from support.folder_trees import write_tree
+from support.known_images import face, known, saved_as
 
 ALL, PART = "all of the training data", "a part of the training data"
 PIXELS = np.random.default_rng(0).integers(0, 256, (1_500, 8, 8, 3), np.uint8)
@@ -77,6 +79,23 @@ def test_without_a_run_the_reference_must_cover_every_run_on_that_data(tmp_path,
     learned = TrainedSet(digest=data.digest)
     assert not holds_all_of(folder_of(tmp_path / "part", range(3)), learned, index)
     assert holds_all_of(folder_of(tmp_path / "more", range(5)), learned, index)
+
+
+def test_a_run_whose_data_is_partly_away_is_learned_fully_once_that_is_back(tmp_path, monkeypatch):
+    write_tree(tmp_path / "ours", {f"{number}.png": face(number) for number in range(3)})
+    data, run = remember_real(tmp_path / "ours", resolution=8), tmp_path / "run"
+    write_training_list(run, data)
+    write_real_faces(run, data.real_keys)
+    DataRecord(digest=data.digest, path=str(tmp_path / "ours"), inherited=()).save(run)
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "another machine"))
+    (tmp_path / "ours/2.png").unlink()
+    remember_run(run, index := KnownImages(tmp_path / "lab"))
+    assert known(saved_as(face(0)), tmp_path / "lab").is_real
+    assert known(face(2), tmp_path / "lab").is_real
+    assert not known(saved_as(face(2)), tmp_path / "lab").is_real
+    (tmp_path / "ours/2.png").write_bytes(face(2))
+    remember_run(run, index)
+    assert known(saved_as(face(2)), tmp_path / "lab").is_real
 
 
 def calibrate(count, each, rate, share):
