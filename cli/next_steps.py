@@ -25,8 +25,8 @@ from facechain.client.base.final_blocks import RESUME_AFTER_REPAIR, FinalBlocksL
 from facechain.client.base.links import read_link
 from facechain.client.base.node_requests import TOKEN_CODE, NodeRefused
 from facechain.client.base.node_url import DEFAULT_API, base_url, is_local_link, without_credentials
-from facechain.client.submitting.delivery import RESUME_ADVICE
-from facechain.client.submitting.key_rotation_lookup import NO_ROLE
+from facechain.client.submitting.delivering.delivery import RESUME_ADVICE
+from facechain.client.submitting.lookups.key_rotation_lookup import NO_ROLE
 from facechain.consensus.base.exit_codes import ReportedError
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind, joined, kind_of, steps_of
 from facechain.media.dataset.link import is_web_address

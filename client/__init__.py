@@ -70,8 +70,8 @@ if TYPE_CHECKING:
     from facechain.client.marking.queue import BacklogFullError
     from facechain.client.marking.results import ImageReceipt, MarkedImage
     from facechain.client.marking.synchronous import MarkingClient
-    from facechain.client.submitting.batch_plan import BatchPlan
     from facechain.client.submitting.gate.refusal import DisclosureRefusedError
+    from facechain.client.submitting.preparing.batch_plan import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.removals.erasure import ErasureReceipt
     from facechain.client.submitting.resending import ResumedBatch
@@ -222,7 +222,7 @@ _MODULES = {
     ".submitting.removals.erasure": "ErasureReceipt",
     ".submitting.gate.refusal": "DisclosureRefusedError",
     ".submitting.receipts": "SubmissionReceipt",
-    ".submitting.batch_plan": "BatchPlan",
+    ".submitting.preparing.batch_plan": "BatchPlan",
     ".submitting.resending": "ResumedBatch",
     ".submitting.uploads.upload_result": "UploadResult UploadState",
     ".synchronous": "NodeClient",

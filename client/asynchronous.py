@@ -33,10 +33,10 @@ from facechain.client.base.errors import CheckFailedError, UsageError, reading_i
 from facechain.client.base.events import Event, follow
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.submitting.outbox.store import Outbox
 from facechain.client.submitting.removals.shared_images import LossGuard
 from facechain.client.submitting.request import SubmitRequest
-from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, WaitFor, confirmations_of
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.media.disclosure import read_disclosures
@@ -58,10 +58,10 @@ if TYPE_CHECKING:
     from facechain.client.base.responses import NodeStatus, StatementStatus
     from facechain.client.compliance.report import Compliance
     from facechain.client.fetching.results import FetchedBatch
-    from facechain.client.submitting.batch_plan import BatchPlan
-    from facechain.client.submitting.delivery import Progress
+    from facechain.client.submitting.preparing.batch_plan import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.removals.erasure import ErasureReceipt
+    from facechain.client.submitting.request import Progress
     from facechain.client.submitting.resending import ResumedBatch
     from facechain.client.submitting.submitter import Submitter
     from facechain.client.submitting.uploads.copy_upload import UploadedCopy
@@ -627,9 +627,9 @@ class AsyncNodeClient:
         `author`, or the plan names the checks that need it as `unchecked`. The images' hashes are sent to the node,
         which knows about earlier registrations and erasures.
         """
-        from facechain.client.submitting.batch_plan import plan_of
-        from facechain.client.submitting.planning import read_request
-        from facechain.client.submitting.prepare import prepare
+        from facechain.client.submitting.preparing.batch_plan import plan_of
+        from facechain.client.submitting.preparing.planning import read_request
+        from facechain.client.submitting.preparing.prepare import prepare
 
         request = SubmitRequest(
             images=Path(images) if isinstance(images, os.PathLike) else images,
@@ -759,7 +759,7 @@ class AsyncNodeClient:
         return Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
 
     async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:
-        from facechain.client.submitting.predecessor import replaced_id
+        from facechain.client.submitting.versions.predecessor import replaced_id
 
         return None if given is None else await replaced_id(self.api, self._outbox(), given)
 

@@ -26,7 +26,7 @@ from facechain.client.base.errors import (
     reading_input,
 )
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.batch_parts import all_parts, registered_parts
+from facechain.client.submitting.lookups.batch_parts import all_parts, registered_parts
 from facechain.client.submitting.removals.withdrawal_targets import is_split_version, whole_batch_parts
 from facechain.client.submitting.uploads.file_upload import removed_files
 from facechain.consensus.base.errors import DecodeError

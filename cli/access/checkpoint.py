@@ -29,7 +29,7 @@ from facechain.system.systemd import notify_ready
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.witnessing.witness import WitnessReport
     from facechain.system.data_dir import DataDir
 
@@ -133,7 +133,7 @@ def witness(
 
     It signs blocks with registrations, so that their proofs verify on other machines within minutes.
     """
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
 
     if every & (every - 1):
         raise UsageError(

@@ -256,7 +256,7 @@ def _computer(details: Mapping[str, str]) -> str:
 
 def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
     from facechain.client.base.api_tokens import ask_node
-    from facechain.client.submitting.batch_parts import published_seed
+    from facechain.client.submitting.lookups.batch_parts import published_seed
     from facechain.media.portraits.recipe import CannotRegenerate, checked_seed
 
     seed = _parsed_seed(given)

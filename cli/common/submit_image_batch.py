@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from facechain.client.base.checkpoint_status import Checkpoints, Overdue
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.likely_mistakes import LikelyMistake
+    from facechain.client.submitting.checks.submission import LikelyMistake
     from facechain.client.submitting.outbox.store import Outbox
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.request import SubmitRequest
@@ -218,7 +218,7 @@ def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None
 
     If the node is reachable, a wrong id is rejected here, before any other work is done.
     """
-    from facechain.client.submitting.predecessor import replaced_id
+    from facechain.client.submitting.versions.predecessor import replaced_id
 
     if text is None:
         return None
@@ -288,7 +288,7 @@ class SubmissionReporter:
         self._warned.update(warnings)
 
     def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
-        from facechain.client.submitting.delivery import add_resume_advice
+        from facechain.client.submitting.delivering.delivery import add_resume_advice
 
         add_resume_advice(error)
         if receipt is not None:

@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from facechain.client.base.admin_approval_counts import Approvals
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.submitting.outbox.store import Outbox
     from facechain.client.submitting.removals.shared_images import LossGuard
     from facechain.client.submitting.removals.withdrawal_targets import WithdrawalTarget
-    from facechain.client.submitting.statement_signing import Author
     from facechain.consensus.base.signing import LedgerKey
     from facechain.consensus.enums_and_permissions import Kind
     from facechain.consensus.payloads import AnyPayload
@@ -65,7 +65,7 @@ class Signing:
 
     def author(self, opened: LedgerKey | None = None) -> Author:
         """Load the key that `--key` names, unless it is `opened`, to sign for the network of the data directory."""
-        from facechain.client.submitting.statement_signing import Author
+        from facechain.client.submitting.outbox.statement_signing import Author
 
         return Author(
             key=opened or self.open_key(), network_id=known_network(self.data_dir), outbox=self.outbox.root

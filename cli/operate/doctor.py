@@ -94,7 +94,7 @@ def _examine_client(settings: NodeConfig) -> list[DoctorFinding]:
 
 async def _examine_used_node(layout: DataDir, client: NodeApi) -> list[DoctorFinding]:
     """Check what a client or a witness needs from its node. The node's other problems are for its operator."""
-    from facechain.client.submitting.statement_signing import check_network
+    from facechain.client.submitting.outbox.statement_signing import check_network
     from facechain.consensus.base.errors import ConsensusError
     from facechain.node.maintenance.doctor_findings import good, warning
     from facechain.node.maintenance.doctor_installation import uses_node

@@ -239,7 +239,7 @@ def _witness(
     """Return the witness that the setting `witness_key` asks for, if any."""
     if config.witness_key is None:
         return None
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.witnessing.node_witness import NodeWitness
 
     key = open_key(config.layout, config.witness_key, passphrases)

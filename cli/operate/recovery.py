@@ -21,8 +21,8 @@ from facechain.client.base.default_node import default_address
 from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.base.node_url import without_credentials
+from facechain.client.submitting.outbox.statement_signing import check_network
 from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.statement_signing import check_network
 from facechain.client.submitting.upkeep.lost_batches import forget_finality
 from facechain.client.witnessing.lost_votes import (
     KeyVotes,

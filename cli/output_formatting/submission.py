@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
-    from facechain.client.submitting.batch_plan import BatchPlan
+    from facechain.client.submitting.preparing.batch_plan import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
     from facechain.client.submitting.request import SubmitRequest
     from facechain.media.dataset.file_list import FolderSummary

@@ -144,7 +144,7 @@ def mine_blocks(count: int) -> MinedBlocks:
     The difficulty is the paper's: a hash with four leading hex zeros. The blocks have no bodies and are not
     signed.
     """
-    from facechain.client.submitting.batch_splitting import records_per_part
+    from facechain.client.submitting.outbox.batch_splitting import records_per_part
     from facechain.consensus.block import HEADER_VERSION, Header
     from facechain.consensus.params import Params
     from facechain.consensus.proof_of_work import target_to_bits

@@ -168,7 +168,7 @@ def _produce_once(
     as_json: bool,
     verbose: bool,
 ) -> None:
-    from facechain.client.submitting.likely_mistakes import few_faces_mistakes
+    from facechain.client.submitting.checks.likely_mistakes import few_faces_mistakes
     from facechain.gan.producing.batch_run import produce_batch
     from facechain.gan.producing.data_set import write_predecessor
     from facechain.gan.producing.folder import cluster_sizes
@@ -216,7 +216,7 @@ def _keep_producing(
 
     A refusal ends the command as a wrong option does, because a service must not be restarted after it.
     """
-    from facechain.client.submitting.likely_mistakes import few_faces_mistakes
+    from facechain.client.submitting.checks.likely_mistakes import few_faces_mistakes
 
     deliver = open_delivery(target, replace(request, yes=True), wait=wait) if submit else None
     try:

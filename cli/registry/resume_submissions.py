@@ -24,7 +24,7 @@ from facechain.client.base.low_level_client import NodeApi
 from facechain.client.marking.manage_queued_images import Backlog, backlogs, deliver_backlog
 from facechain.client.marking.queue_delivery import QueueKey
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
-from facechain.client.submitting.key_rotation_lookup import successors
+from facechain.client.submitting.lookups.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.store import Draft, drop_command
 from facechain.client.submitting.receipts import SubmissionReceipt
 from facechain.client.submitting.resending import resume_batches

@@ -57,8 +57,8 @@ from facechain.consensus.base.steps import Command, Step
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.batch_plan import BatchPlan
     from facechain.client.submitting.checks.submission import Submission
+    from facechain.client.submitting.preparing.batch_plan import BatchPlan
     from facechain.client.submitting.receipts import SubmissionReceipt
 
 
@@ -300,7 +300,7 @@ def _check_mode(
     batch: Path | None, request: SubmitRequest, *, resume: bool, dry_run: bool, replaces: str | None
 ) -> None:
     """Require exactly one of --batch and --resume, and reject the options that do not go together."""
-    from facechain.client.submitting.planning import check_folder_is_public
+    from facechain.client.submitting.preparing.planning import check_folder_is_public
 
     is_withheld = request.is_private or request.unpublished
     check_folder_is_public(publish_folder=request.publish_folder, is_withheld=is_withheld)
@@ -331,10 +331,10 @@ def _plan(request: SubmitRequest, target: SubmissionTarget) -> tuple[BatchPlan, 
 
     With the data directory's genesis, it needs neither a valid address nor a valid token.
     """
-    from facechain.client.submitting.batch_plan import plan_of
     from facechain.client.submitting.checks.fixed_details import author_name
-    from facechain.client.submitting.planning import read_request
-    from facechain.client.submitting.prepare import prepare
+    from facechain.client.submitting.preparing.batch_plan import plan_of
+    from facechain.client.submitting.preparing.planning import read_request
+    from facechain.client.submitting.preparing.prepare import prepare
     from facechain.node.settings.genesis_file import read_genesis
 
     def read(completed: SubmitRequest) -> BatchFolder:

@@ -15,7 +15,7 @@ from .role_checks import equal_open_proposal
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import Proposal, StatementStatus
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

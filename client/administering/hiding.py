@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, UnreachableError, UsageError
-from facechain.client.submitting.batch_parts import all_parts, registered_records
+from facechain.client.submitting.lookups.batch_parts import all_parts, registered_records
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.removals.shared_images import BATCHES_NAMED_MAX
 from facechain.media.dataset.given_up import given_up_marker

@@ -15,8 +15,8 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import NotFoundError
 from facechain.client.base.responses import Fields
 from facechain.client.base.signed_statements import signed_pages
-from facechain.client.submitting.batch_parts import registered_records
-from facechain.client.submitting.key_rotation_lookup import successors
+from facechain.client.submitting.lookups.batch_parts import registered_records
+from facechain.client.submitting.lookups.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sent_decisions import Change, SentDecision, SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Outbox, drop_command

@@ -15,7 +15,7 @@ from .stolen_key import Theft, trace_theft
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.consensus.payloads import RoleProposal
 
 ROUNDS_MAX: Final = 6

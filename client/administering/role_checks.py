@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.errors import RefusedError
 from facechain.client.base.responses import Proposal, Proposals
-from facechain.client.submitting.key_rotation_lookup import roles_of, successors
+from facechain.client.submitting.lookups.key_rotation_lookup import roles_of, successors
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.steps import Command, Plan, Step, StepKind
 from facechain.consensus.enums_and_permissions import Role, RoleAction

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 from facechain.client.base.errors import NotFoundError, UsageError
 from facechain.client.base.responses import Fields, RoleHolding
 from facechain.client.base.signed_statements import signed_pages
-from facechain.client.submitting.key_rotation_lookup import roles_of
+from facechain.client.submitting.lookups.key_rotation_lookup import roles_of
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
 from facechain.consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal

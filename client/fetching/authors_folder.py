@@ -48,7 +48,7 @@ from .listed_files import AttachmentFiles, ListedImageFiles
 from .tree_writer import IN_THE_WAY, TreeWriter
 
 if TYPE_CHECKING:
-    from facechain.client.submitting.delivery import Progress
+    from facechain.client.submitting.request import Progress
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
 
     from .results import FetchedBatch

@@ -84,7 +84,7 @@ from .written_files import WrittenFiles
 
 if TYPE_CHECKING:
     from facechain.client.auditing.trust.fetched_batches import BatchSource
-    from facechain.client.submitting.delivery import Progress
+    from facechain.client.submitting.request import Progress
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from facechain.media.dataset.published_labels import PublishedLabels
 

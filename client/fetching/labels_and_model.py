@@ -27,7 +27,7 @@ from .listed_files import AttachmentFiles
 from .tree_writer import TreeWriter
 
 if TYPE_CHECKING:
-    from facechain.client.submitting.delivery import Progress
+    from facechain.client.submitting.request import Progress
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
     from .readers_changes import ReadersChanges

@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.batch.provenance_stages import MODEL_LABEL
-from facechain.client.submitting.batch_splitting import part_header, split
 from facechain.client.submitting.checks.withdrawn_models import (
     ModelWithdrawnError,
     check_models,
     known_stages,
     named_stages,
 )
+from facechain.client.submitting.outbox.batch_splitting import part_header, split
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
+from facechain.client.submitting.outbox.statement_signing import sign_now
 from facechain.client.submitting.outbox.store import Draft, Outbox
-from facechain.client.submitting.statement_signing import sign_now
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import NO_CLUSTER, Record
 from facechain.consensus.statement import BatchHeader, Statement

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError
-from facechain.client.submitting.publication import publication_of
+from facechain.client.submitting.lookups.publication import publication_of
 
 from .queue import BatchKey, ImageQueue
 from .queue_move_after_key_rotation import KeyLineage, take_over

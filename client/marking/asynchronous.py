@@ -32,10 +32,10 @@ from facechain.client.base.errors import (
 from facechain.client.base.hash_parsing import read_digest
 from facechain.client.base.low_level_client import POLL_SECONDS, NodeApi
 from facechain.client.submitting.finality import wait_until_final
-from facechain.client.submitting.key_rotation_lookup import successors
+from facechain.client.submitting.lookups.key_rotation_lookup import successors
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.wait_argument import FINAL, DefaultTimeout, WaitFor, confirmations_of
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Step

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from facechain.client.batch.batch_reader import BatchFolder
 from facechain.client.batch.provenance_stages import MODEL_LABEL, model_stage
-from facechain.client.submitting import planning
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+from facechain.client.submitting.preparing import planning
 from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Record, Records

@@ -29,8 +29,8 @@ from .recognize_own_images import ASK_SECONDS
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.submitting.outbox.store import Outbox
-    from facechain.client.submitting.statement_signing import Author
     from facechain.media.marks.marker import MarkedImageData
 
     from .mark_and_queue_image import Markable

@@ -28,12 +28,12 @@ from facechain.client.base.errors import (
 )
 from facechain.client.base.node_requests import REQUEST_SECONDS, NodeBusy, NodeRefused
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
-from facechain.client.submitting.key_rotation_lookup import NO_ROLE
+from facechain.client.submitting.lookups.key_rotation_lookup import NO_ROLE
 from facechain.client.submitting.outbox.archive import archive_marked
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
+from facechain.client.submitting.outbox.statement_signing import check_network
 from facechain.client.submitting.outbox.store import Outbox, shared_outbox
 from facechain.client.submitting.removals.pending_erasures import PendingErasures
-from facechain.client.submitting.statement_signing import check_network
 from facechain.client.submitting.submitter import Submitter
 from facechain.client.submitting.upkeep.lost_batches import batch_height, reopen_lost
 from facechain.client.submitting.uploads.pieces import image_in_pieces

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.archive import archive_marked
 from facechain.client.submitting.outbox.marking_queues import DATABASE
 from facechain.client.submitting.outbox.store import HASH_BYTES, Outbox

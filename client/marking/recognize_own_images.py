@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from facechain.client.base.errors import ClientError
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.marking_queues import DATABASE
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.base.errors import DecodeError

@@ -1,6 +1,6 @@
 """Defines `SubmitRequest`, which carries an author's choices from a command or a program to the outbox."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,10 +9,12 @@ from facechain.client.base.errors import UsageError
 
 if TYPE_CHECKING:
     from facechain.client.batch.batch_reader import BatchFolder
+    from facechain.client.submitting.versions.replaced_version import EarlierVersion
     from facechain.media.marks.generator_model import Model
     from facechain.system.data_dir import DataDir
 
-    from .replaced_version import EarlierVersion
+Progress = Callable[[str, int, int], None]
+"""A progress callback, called with the step's name, the count done and the total."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

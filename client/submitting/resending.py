@@ -22,6 +22,9 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, UnreachableError
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.submitting.checks.uploadable_files import needs_programs_bytes
+from facechain.client.submitting.delivering.prepared_batch import prepare_batch
+from facechain.client.submitting.delivering.statement_sender import StatementSender
+from facechain.client.submitting.lookups.key_rotation_lookup import NO_ROLE, advice_without_role, predecessors
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
     next_sequence,
@@ -39,9 +42,6 @@ from facechain.client.submitting.uploads.upload_result import UploadResult
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.short_repr import short_repr
 
-from .key_rotation_lookup import NO_ROLE, advice_without_role, predecessors
-from .prepared_batch import prepare_batch
-from .statement_sender import StatementSender
 from .submitter import Submitter
 
 if TYPE_CHECKING:

@@ -19,14 +19,18 @@ from facechain.client.submitting.checks.fixed_details import (
     check_saved_details,
     states_other_model,
 )
+from facechain.client.submitting.checks.likely_mistakes import refuse_unconfirmed
 from facechain.client.submitting.checks.produced_batch_checks import check_produced_batch
 from facechain.client.submitting.checks.public_names import with_public_names
+from facechain.client.submitting.checks.reuse import keys_back_to_author
+from facechain.client.submitting.checks.submission import LikelyMistake
 from facechain.client.submitting.checks.uploadable_files import (
     check_saved_files,
     check_sizes,
     needs_programs_bytes,
 )
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.client.submitting.delivering.delivery import BatchDelivery
 from facechain.client.submitting.gate.candidate import Candidate
 from facechain.client.submitting.gate.checks import Clearance, pass_gate
 from facechain.client.submitting.gate.refusal import DisclosureRefusedError
@@ -34,22 +38,16 @@ from facechain.client.submitting.gate.withheld import replace_more_public_drafts
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.batch_lock import BatchDroppedError, batch_lock
 from facechain.client.submitting.outbox.store import BatchBusyError, Draft, Outbox, OutboxBatch, drop_command
+from facechain.client.submitting.preparing.planning import draft_of, read_request, with_choices
+from facechain.client.submitting.preparing.prepare import prepare
 from facechain.client.submitting.uploads.file_upload import max_file_bytes
+from facechain.client.submitting.versions.predecessor import UnknownPredecessorError
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan, Step, StepKind
 from facechain.node.repair_advice import command_in
 from facechain.system.files.atomic_write import write_file
 
-from .delivery import BatchDelivery, Progress
-from .likely_mistakes import (
-    LikelyMistake,
-    refuse_unconfirmed,
-)
-from .planning import draft_of, read_request, with_choices
-from .predecessor import UnknownPredecessorError
-from .prepare import prepare
-from .request import SubmitRequest
-from .reuse import keys_back_to_author
+from .request import Progress, SubmitRequest
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -10,15 +10,15 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, RefusedError, UnreachableError
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.submitting.checks.withdrawn_models import ModelWithdrawnError
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
+from facechain.client.submitting.preparing.planning import read_request
 from facechain.client.submitting.upkeep.lost_batches import is_lost, published, reopen_lost
 from facechain.client.submitting.upkeep.lost_links import lost_with_unused_numbers
 from facechain.consensus.base.exit_codes import advice_of
 from facechain.consensus.base.steps import Plan
 
-from .key_rotation_lookup import predecessors
-from .planning import read_request
 from .resending import resume_batches
 from .submitter import Submitter
 

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.consensus.base.signing import LedgerKey
     from facechain.system.data_dir import DataDir
 

@@ -31,7 +31,7 @@ from .witness import Witness, WitnessReport
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.system.data_dir import DataDir
 
 RESTART_SECONDS: Final = 5.0

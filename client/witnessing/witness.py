@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from facechain.client.base.checkpoint_status import Checkpoints
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import NodeStatus
-    from facechain.client.submitting.statement_signing import Author
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.system.data_dir import DataDir
 
 RETRY_SECONDS: Final = 1.0

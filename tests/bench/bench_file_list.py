@@ -20,7 +20,7 @@ from facechain.client.base.api_tokens import ask_node
 from facechain.client.base.attachment_download import download_list
 from facechain.client.keys import read_key
 from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.planning import read_request
+from facechain.client.submitting.preparing.planning import read_request
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.submitter import Submitter
 from facechain.consensus.base.hashing import sha256

@@ -17,7 +17,7 @@ from PIL import Image
 from facechain.client.batch.batch_reader import read_batch
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.planning import draft_of
+from facechain.client.submitting.preparing.planning import draft_of
 from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.image_records import Records
 from facechain.gan.real_faces import remembered_faces

@@ -9,7 +9,7 @@ from facechain.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.base.responses import Account, NodeStatus, StatementStatus
-from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.witnessing.witness import RETRY_SECONDS, Witness
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint

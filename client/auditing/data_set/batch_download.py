@@ -19,7 +19,7 @@ from facechain.client.auditing.trust.untrusted_chain import refuse_conflict
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, NotFoundError, RefusedError
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.batch_parts import all_parts
+from facechain.client.submitting.lookups.batch_parts import all_parts
 from facechain.consensus.audit.batch_evidence import (
     MAX_PARTS,
     BatchEvidence,

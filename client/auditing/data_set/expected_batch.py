@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting.batch_parts import all_parts, stage_details
+from facechain.client.submitting.lookups.batch_parts import all_parts, stage_details
 from facechain.consensus.audit.batch_versions import predecessor_in, version_number
 from facechain.consensus.base.display import short_batch_id
 from facechain.consensus.base.steps import Command, Plan, Step

@@ -19,7 +19,7 @@ from facechain.client.auditing.image.regenerator import Regenerator, map_ahead
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
-from facechain.client.submitting.batch_parts import published_seed
+from facechain.client.submitting.lookups.batch_parts import published_seed
 from facechain.consensus.audit.combine_registrations import Result, deciding_registration
 from facechain.consensus.audit.judgement import judgement_of
 from facechain.consensus.audit.model_terms import registered_terms

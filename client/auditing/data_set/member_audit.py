@@ -16,7 +16,7 @@ from facechain.client.auditing.image.audit import (
 )
 from facechain.client.auditing.image.registration_evidence import judge_claims
 from facechain.client.base.errors import NotFoundError
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.consensus.audit.batch_image_status import status_in_batch
 from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.audit.evidence_verification import Subject

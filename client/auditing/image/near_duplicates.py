@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import NotFoundError
-from facechain.client.submitting.batch_parts import published_seed
+from facechain.client.submitting.lookups.batch_parts import published_seed
 from facechain.consensus.audit.extract_provenance import Provenance, erased_by, read_provenance
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.errors import ConsensusError

@@ -29,7 +29,7 @@ from facechain.client.base.errors import (
     RefusedError,
     UsageError,
 )
-from facechain.client.submitting.batch_parts import published_seed
+from facechain.client.submitting.lookups.batch_parts import published_seed
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import has_declared_origin
 from facechain.consensus.base.errors import DecodeError

@@ -14,14 +14,13 @@ from facechain.client.base.errors import NotFoundError, UnreachableError
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.base.node_version import NodeTooOld
 from facechain.client.base.responses import AnswerError
-from facechain.client.submitting import likely_mistakes as mistakes
 from facechain.client.submitting.gate.checks import pass_gate
-from facechain.client.submitting.likely_mistakes import LikelyMistake
 from facechain.consensus.withhold_or_erase_requests import Publication
 
+from . import likely_mistakes as mistakes
 from .fixed_details import check_registered_terms, check_registered_title, check_saved_details
 from .produced_batch_checks import check_model_statement, check_own_selection, check_seed, published_seed
-from .submission import KeyNeeded, Submission
+from .submission import KeyNeeded, LikelyMistake, Submission
 from .uploadable_files import check_sizes
 from .withdrawn_models import ModelWithdrawnError, check_model_is_valid
 

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.client.base.errors import ClientError
 from facechain.client.base.responses import DailyQuota
-from facechain.client.submitting.batch_splitting import STATEMENT_OVERHEAD_BYTES, Part
-from facechain.client.submitting.reuse import reusable
+from facechain.client.submitting.outbox.batch_splitting import STATEMENT_OVERHEAD_BYTES, Part
 from facechain.consensus.upgrade import blocks_of_days
+
+from .reuse import reusable
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

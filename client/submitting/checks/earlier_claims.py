@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.responses import Fields
 from facechain.client.batch.open_folder_or_archive import open_tree
-from facechain.client.submitting.batch_parts import all_parts, registered_records
+from facechain.client.submitting.lookups.batch_parts import all_parts, registered_records
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.file_list import FileList, shard_holding
 from facechain.media.dataset.folder_listing import counted_images

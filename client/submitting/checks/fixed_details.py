@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import ClientError, UsageError
-from facechain.client.submitting.batch_parts import stage_details
+from facechain.client.submitting.lookups.batch_parts import stage_details
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
 from facechain.media.dataset.title import TITLE_STAGE_NAME, title_in

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import NotFoundError, UsageError
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.batch_index import generation_of
 from facechain.client.submitting.outbox.seed_uses import (
     is_seed_judged_by_gate,

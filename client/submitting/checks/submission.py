@@ -3,26 +3,47 @@
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, UnreachableError
-from facechain.client.submitting.batch_splitting import split
 from facechain.client.submitting.gate.candidate import Candidate, is_kept_back
-from facechain.client.submitting.reuse import reusable
+from facechain.client.submitting.outbox.batch_splitting import split
+
+from .reuse import reusable
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.gate.checks import Clearance
-    from facechain.client.submitting.late_publication import PendingLabels
-    from facechain.client.submitting.likely_mistakes import LikelyMistake
     from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
     from facechain.client.submitting.request import SubmitRequest
 
 
 class KeyNeeded(Exception):
     """A check cannot be made, because a dry run does not know the signing key."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LikelyMistake:
+    """A property of a batch that its author probably did not intend."""
+
+    warning: str
+    options: tuple[tuple[str, str | None], ...] = ()
+    """The options of `submit`, with their values, that avoid the mistake."""
+    condition: str = "that is not what you meant"
+    """When those options are right."""
+    is_asked_about: bool = True
+    """Whether the batch needs a yes. Otherwise going on harms nobody, and the warning only informs."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PendingLabels:
+    """The author's columns that a submission publishes, and the files that it must write into the folder for that."""
+
+    columns: tuple[str, ...] = ()
+    files: dict[Path, bytes] = field(default_factory=dict)
 
 
 @dataclass(kw_only=True)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.store import Draft, Outbox, drop_command
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
 from facechain.consensus.audit.combine_registrations import Result

@@ -12,12 +12,6 @@ from facechain.client.base.listing_responses import ImageStatus
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.batch_reader import BatchFolder, read_produced_file
 from facechain.client.batch.private_content import PrivateContent, search_files
-from facechain.client.submitting.checks.erased_pixels import (
-    ErasedFile,
-    ErasedImages,
-    find_erased,
-    unconfirmed_erasures,
-)
 from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of, is_generated
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
 from facechain.client.submitting.uploads.upload_result import UploadResult, UploadState
@@ -32,6 +26,13 @@ from facechain.media.privacy.known_images import Known
 from facechain.media.privacy.rules import Finding
 from facechain.system.data_dir import DataDir
 from facechain.system.errors import ExplainedError
+
+from .erased_pixels import (
+    ErasedFile,
+    ErasedImages,
+    find_erased,
+    unconfirmed_erasures,
+)
 
 
 @dataclass(kw_only=True)

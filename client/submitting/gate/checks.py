@@ -9,13 +9,12 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, UnreachableError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.private_content import search_files
-from facechain.client.submitting.batch_parts import registered_records
-from facechain.client.submitting.checks.erased_pixels import ANOTHER_KEY, barred_reason
+from facechain.client.submitting.lookups.batch_parts import registered_records
 from facechain.client.submitting.outbox.batch_index import BatchIndex, IndexDamagedError
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch
-from facechain.client.submitting.replaced_version import find_earlier
 from facechain.client.submitting.request import SubmitRequest
 from facechain.client.submitting.uploads.copied_batches import CopiedBatch
+from facechain.client.submitting.versions.replaced_version import find_earlier
 from facechain.consensus.base.steps import Command, Step
 from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -24,6 +23,7 @@ from facechain.media.privacy.rules import Facts, Finding, merged, refusals, with
 from facechain.system.command_lines import join_words
 
 from .candidate import Candidate, is_kept_back
+from .erased_pixels import ANOTHER_KEY, barred_reason
 from .refusal import DisclosureRefusedError, PixelsErasedError
 from .seeds import in_seed, seed_finding
 from .training_faces import filtering_advice, in_generator, in_private_generators

@@ -15,13 +15,13 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError
 from facechain.client.base.listing_responses import ImageStatus
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting.batch_parts import registered_records
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.batch_parts import registered_records
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.publication import publication_of
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.marking_queues import queued_levels
 from facechain.client.submitting.outbox.store import BatchBusyError, Draft, Outbox, OutboxBatch, shared_outbox
-from facechain.client.submitting.publication import publication_of
-from facechain.client.submitting.replaced_version import EarlierVersion, find_earlier
+from facechain.client.submitting.versions.replaced_version import EarlierVersion, find_earlier
 from facechain.consensus.image_records import Records
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.disclosure import Disclosure, Refusal

@@ -11,7 +11,7 @@ from facechain.client.base.api_tokens import ask_node, moved_token
 from facechain.client.base.errors import CheckFailedError, ClientError
 from facechain.client.base.responses import Fields
 from facechain.client.batch.batch_reader import read_produced_file
-from facechain.client.submitting.batch_parts import all_parts, generation_at, registered_records
+from facechain.client.submitting.lookups.batch_parts import all_parts, generation_at, registered_records
 from facechain.consensus.statement import seed_commitment
 from facechain.media.dataset.batch_file import FILE_BYTES_MAX, parse_batch_file
 from facechain.media.dataset.layout import BATCH_FILE

@@ -15,8 +15,8 @@ from facechain.client.base.errors import ClientError, NotFoundError, RefusedErro
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.links import batch_link
 from facechain.client.base.versions import newer_version, versions_of
-from facechain.client.submitting.batch_parts import all_parts, author_of_pruned, stage_details
-from facechain.client.submitting.key_rotation_lookup import is_administrator
+from facechain.client.submitting.lookups.batch_parts import all_parts, author_of_pruned, stage_details
+from facechain.client.submitting.lookups.key_rotation_lookup import is_administrator
 from facechain.client.submitting.upkeep.lost_batches import batches_with
 from facechain.client.submitting.upkeep.lost_links import warn_of_lost_links
 from facechain.consensus.base.hashing import sha256
@@ -39,8 +39,8 @@ from .withdrawal_targets import WithdrawalTarget, claims_of
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
-    from facechain.client.submitting.statement_signing import Author
 
 
 _log = logging.getLogger(__name__)

@@ -24,8 +24,8 @@ from facechain.client.base.errors import (
     UsageError,
 )
 from facechain.client.base.final_blocks import check_final_blocks
-from facechain.client.submitting.batch_parts import author_of_pruned
-from facechain.client.submitting.key_rotation_lookup import is_administrator, predecessors
+from facechain.client.submitting.lookups.batch_parts import author_of_pruned
+from facechain.client.submitting.lookups.key_rotation_lookup import is_administrator, predecessors
 from facechain.client.submitting.outbox.archive import with_archived
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.upkeep.lost_links import warn_of_lost_links
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
     from facechain.client.base.listing_responses import ImageStatus
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.submitting.outbox.store import Outbox, OutboxBatch
-    from facechain.client.submitting.statement_signing import Author
 
 WHO_MAY: Final = "only the key that first registered a file, or an administrator, can erase it"
 _MISSED: Final = "file {} was not erased because its batch is not in a block yet; repeat the command once the batch has been mined"

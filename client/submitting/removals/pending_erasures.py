@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.submitting.outbox.store import HASH_BYTES
-from facechain.client.submitting.statement_signing import Author
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.system.files.atomic_write import write_durably

@@ -15,7 +15,7 @@ from facechain.client.base.errors import ClientError, NotFoundError, RefusedErro
 from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.batch.batch_rejection import BatchRejected
-from facechain.client.submitting.key_rotation_lookup import NO_ROLE, is_administrator
+from facechain.client.submitting.lookups.key_rotation_lookup import NO_ROLE, is_administrator
 from facechain.client.submitting.upkeep.lost_batches import (
     batches_with,
     note_withdrawals,
@@ -43,8 +43,8 @@ from .withdrawal_targets import (
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.base.responses import StatementStatus
+    from facechain.client.submitting.outbox.statement_signing import Author
     from facechain.client.submitting.outbox.store import Outbox
-    from facechain.client.submitting.statement_signing import Author
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

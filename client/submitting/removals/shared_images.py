@@ -17,8 +17,8 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
-from facechain.client.submitting.batch_parts import all_parts, registered_records
-from facechain.client.submitting.key_rotation_lookup import predecessors, successors
+from facechain.client.submitting.lookups.batch_parts import all_parts, registered_records
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors, successors
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.display import counted
 from facechain.consensus.base.errors import DecodeError

@@ -13,13 +13,13 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import NotFoundError, RefusedError
 from facechain.client.base.responses import Fields
 from facechain.client.base.versions import versions_of
-from facechain.client.submitting.batch_parts import (
+from facechain.client.submitting.lookups.batch_parts import (
     all_parts,
     registered_parts,
     registered_records,
     stage_details,
 )
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.audit.combine_registrations import Result, oldest_undisputed
 from facechain.consensus.audit.revocation import Cause, Severity

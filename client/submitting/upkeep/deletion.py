@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError
-from facechain.client.submitting.batch_parts import registered_records
+from facechain.client.submitting.lookups.batch_parts import registered_records
+from facechain.client.submitting.lookups.publication import publication_of
 from facechain.client.submitting.outbox.archive import OutboxArchive
-from facechain.client.submitting.publication import publication_of
 from facechain.client.submitting.uploads.attachment_upload import attachment_at_node
 from facechain.client.submitting.uploads.file_upload import files_at_node
 from facechain.client.submitting.uploads.label_upload import labels_at_node

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.key_rotation_lookup import is_administrator
+from facechain.client.submitting.lookups.key_rotation_lookup import is_administrator
 from facechain.client.submitting.outbox.archive import OutboxArchive, with_archived
 from facechain.client.submitting.outbox.sequence_numbers import status_if_held
 from facechain.client.submitting.outbox.store import Draft, Outbox, OutboxBatch, drop_command

@@ -17,9 +17,9 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from facechain.client.base.low_level_client import LOOK_UPS_PER_REQUEST, NodeApi
-from facechain.client.submitting.batch_parts import all_parts, registered_records, stage_details
+from facechain.client.submitting.lookups.batch_parts import all_parts, registered_records, stage_details
+from facechain.client.submitting.lookups.publication import publication_of
 from facechain.client.submitting.outbox.batch_index import BatchIndex
-from facechain.client.submitting.publication import publication_of
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import AttachmentKind, RecordedFile, recorded_files
 from facechain.media.dataset.file_list import FileList, ListedFile

@@ -16,7 +16,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ExitCode, NotFoundError, RefusedError, UsageError
 from facechain.client.base.links import batch_link
 from facechain.client.batch.hashed_copy import HashedCopy, open_copy
-from facechain.client.submitting.batch_parts import registered_parts
+from facechain.client.submitting.lookups.batch_parts import registered_parts
 from facechain.client.submitting.outbox.store import RESUME_COMMAND, Outbox
 from facechain.consensus.audit.batch_versions import version_key
 from facechain.consensus.base.short_repr import short_repr

@@ -17,7 +17,7 @@ from facechain.client import (
     read_view_key,
     verify_proof,
 )
-from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
 from facechain.consensus.payloads import Cancel, RoleProposal

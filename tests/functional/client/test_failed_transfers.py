@@ -13,7 +13,7 @@ from facechain import __version__
 from facechain.cli.main import run
 from facechain.client import NodeApi, UnreachableError, UploadResult, UploadState
 from facechain.client.base import retries, transport
-from facechain.client.submitting.batch_upload import BatchUpload
+from facechain.client.submitting.delivering.batch_upload import BatchUpload
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.keys.keystore import Keystore

@@ -6,8 +6,8 @@ import pytest
 
 from facechain.client import ClientError, NodeApi
 from facechain.client.base.node_version import is_supported
-from facechain.client.submitting import statement_signing
-from facechain.client.submitting.batch_parts import all_parts
+from facechain.client.submitting.lookups.batch_parts import all_parts
+from facechain.client.submitting.outbox import statement_signing
 from support.commands import failure, output
 from support.lone_node import LoneNode
 from support.relay import refusal, relay

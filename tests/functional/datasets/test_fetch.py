@@ -16,7 +16,7 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.client import AsyncNodeClient, CheckFailedError, NodeClient
-from facechain.client.submitting import planning
+from facechain.client.submitting.preparing import planning
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.image_records import Records
 from facechain.gan.models.generators.load_generator import ASSETS

@@ -266,7 +266,7 @@ def test_submit_counts_a_withdrawal_that_is_mined_while_it_waits(publish, image_
 
     image_node.node.blocks_after_submit = 0
     output(capsys, *RETRACT, first["link"], "--key", "sam")
-    monkeypatch.setattr("facechain.client.submitting.delivery.pause", mine)
+    monkeypatch.setattr("facechain.client.submitting.delivering.delivery.pause", mine)
     assert publish(faces(2), "Two", None, "--wait", "1")["withdrawn"] == 1
 
 

@@ -15,8 +15,8 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.client.submitting.checks.erased_pixels import ErasedImages
 from facechain.client.submitting.gate.candidate import Candidate
+from facechain.client.submitting.gate.erased_pixels import ErasedImages
 from facechain.consensus.payloads import Retract
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.index.chain_index import ChainReader

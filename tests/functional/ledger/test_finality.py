@@ -12,7 +12,7 @@ from facechain.cli.registry.submit import submit
 from facechain.client.base.api_tokens import api_token
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting import finality
-from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.submitting.wait_argument import FINAL_WAIT_SECONDS
 from facechain.client.witnessing import witness
 from facechain.client.witnessing.vote_file import Vote, VoteFile

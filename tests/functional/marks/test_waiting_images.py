@@ -11,8 +11,8 @@ import pytest
 from facechain.cli.main import run
 from facechain.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
 from facechain.client.marking.queue_move_after_key_rotation import KeyLineage
-from facechain.client.submitting import key_rotation_lookup
-from facechain.client.submitting.statement_sender import StatementSender
+from facechain.client.submitting.delivering.statement_sender import StatementSender
+from facechain.client.submitting.lookups import key_rotation_lookup
 from facechain.consensus.base.signing import LedgerKey
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files

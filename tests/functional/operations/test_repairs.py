@@ -15,7 +15,7 @@ from facechain.cli.operate.recovery import give_up
 from facechain.client.base.final_blocks import FinalBlocksLost
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.base.node_requests import NodeBusy
-from facechain.client.submitting.statement_signing import Author, sign_now
+from facechain.client.submitting.outbox.statement_signing import Author, sign_now
 from facechain.client.witnessing.lost_votes import ask_for_lost_votes
 from facechain.client.witnessing.vote_file import Vote
 from facechain.consensus.enums_and_permissions import Kind

@@ -15,7 +15,7 @@ from facechain.cli.operate.doctor import _examine_outbox, _examine_stored_votes
 from facechain.client.base.api_tokens import ask_node
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.submitting import finality
-from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.witnessing.witness import Witness
 from facechain.consensus.base.hashing import sha256
 from facechain.node.mining import catch_up

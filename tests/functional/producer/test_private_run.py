@@ -229,7 +229,7 @@ def test_registered_digest_keeps_its_stage_and_is_warned_of(said, image_node, mo
         return re.findall(r'"id": "(\w+)"', text)
 
     with monkeypatch.context() as released:
-        sender = "facechain.client.submitting.statement_sender"
+        sender = "facechain.client.submitting.delivering.statement_sender"
         released.setattr(f"{sender}.publishable_details", lambda details, _: details)
         first = ids(said(f"{submit} --json"))
     again = said(f"{submit} --json")

@@ -403,7 +403,7 @@ def test_erasure_of_an_archived_batch_is_repeated_despite_an_interruption(produc
     output(capsys, "erase", batch, "--key", "sam")
     node = restore()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("facechain.client.submitting.delivery.BatchDelivery.run", disk_full)
+        patch.setattr("facechain.client.submitting.delivering.delivery.BatchDelivery.run", disk_full)
         assert (run(["submit", "--resume"]) != 0, on_chain(node, [batch])) == (True, [True])
     capsys.readouterr()
     produce("--batches", "2", "--keep", "0")

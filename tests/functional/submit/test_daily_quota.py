@@ -4,7 +4,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client import NodeClient, RefusedError
-from facechain.client.submitting import statement_sender
+from facechain.client.submitting.delivering import statement_sender
 from facechain.node.api.handlers import read_handlers
 from support.chain import SUBMITTER
 from support.commands import output

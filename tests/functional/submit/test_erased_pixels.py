@@ -12,7 +12,7 @@ from PIL import Image, PngImagePlugin
 from facechain.cli.main import run
 from facechain.client import NodeClient
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting.checks import erased_pixels
+from facechain.client.submitting.gate import erased_pixels
 from facechain.node.keys.keystore import Keystore
 from support.chain import STRANGER, keys
 from support.lab import TRUST, Lab

@@ -12,7 +12,7 @@ from PIL import Image
 
 from facechain.client import NodeClient
 from facechain.client.batch.batch_rejection import BatchRejected
-from facechain.client.submitting.planning import read_request
+from facechain.client.submitting.preparing.planning import read_request
 from facechain.client.submitting.request import SubmitRequest
 from facechain.gan.base.device import open_device
 from facechain.gan.measuring.portraits import labels

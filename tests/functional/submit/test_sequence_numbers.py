@@ -15,8 +15,8 @@ from facechain.cli.main import run
 from facechain.client import NodeClient, RefusedError
 from facechain.client.base.errors import UnreachableError
 from facechain.client.base.low_level_client import NodeApi
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.client.submitting.outbox.store import Outbox
-from facechain.client.submitting.statement_signing import Author
 from facechain.client.submitting.upkeep import lost_batches
 from facechain.client.witnessing.checkpoint_signer import CheckpointSigner
 from facechain.client.witnessing.vote_file import Vote, VoteFile

@@ -12,7 +12,7 @@ from facechain.cli.main import run
 from facechain.client import NodeClient, UnreachableError
 from facechain.client.base.low_level_client import NodeApi
 from facechain.client.batch.batch_reader import read_batch
-from facechain.client.submitting import delivery
+from facechain.client.submitting.delivering import delivery
 from facechain.client.submitting.outbox import store as outbox
 from facechain.node.mempool import MempoolLimits
 from facechain.node.settings.genesis_file import GenesisDocument, write_document

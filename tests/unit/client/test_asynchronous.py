@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.client import AsyncNodeClient, CheckFailedError, RefusedError, UsageError
-from facechain.client.submitting import delivery
+from facechain.client.submitting.delivering import delivery
 from facechain.consensus.base.errors import DecodeError
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from facechain.client.submitting.statement_signing import Author
+from facechain.client.submitting.outbox.statement_signing import Author
 from facechain.consensus.base.steps import StepKind
 from facechain.node.maintenance.doctor_quorum_checks import examine_decisions, examine_quorum
 from support.governance import ALICE, BOB, CAROL, LAB, NEW, governance

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from facechain.client.batch.batch_reader import BatchFolder, read_batch
-from facechain.client.submitting import planning
-from facechain.client.submitting.batch_splitting import part_header, records_per_part, split
+from facechain.client.submitting.outbox.batch_splitting import part_header, records_per_part, split
 from facechain.client.submitting.outbox.store import Draft
+from facechain.client.submitting.preparing import planning
 from facechain.client.submitting.request import SubmitRequest
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.image_records import Records

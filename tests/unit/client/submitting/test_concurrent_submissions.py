@@ -10,7 +10,7 @@ import pytest
 
 from facechain.client import AsyncNodeClient, NodeClient, RefusedError
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting import statement_sender
+from facechain.client.submitting.delivering import statement_sender
 from facechain.client.submitting.outbox import batch_lock, sequence_numbers, store
 from facechain.node.keys.keystore import write_key_file
 from support.chain import SUBMITTER

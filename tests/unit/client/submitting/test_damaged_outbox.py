@@ -10,8 +10,8 @@ import pytest
 from facechain.cli.main import run
 from facechain.client import NodeClient
 from facechain.client.batch.batch_reader import read_batch
-from facechain.client.submitting import planning
 from facechain.client.submitting.outbox import store
+from facechain.client.submitting.preparing import planning
 from facechain.client.submitting.request import SubmitRequest
 from support.chain import SUBMITTER
 from support.registry import make_png

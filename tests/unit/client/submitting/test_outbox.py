@@ -8,8 +8,8 @@ import pytest
 
 from facechain.cli.errors import CheckFailedError, RefusedError
 from facechain.client.batch.batch_reader import read_batch
-from facechain.client.submitting import planning
 from facechain.client.submitting.outbox.store import Draft, Outbox
+from facechain.client.submitting.preparing import planning
 from facechain.client.submitting.request import SubmitRequest
 from facechain.system.files.atomic_write import write_durably
 from support.chain import SUBMITTER, ChainBuilder

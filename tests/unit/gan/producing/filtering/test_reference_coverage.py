@@ -8,7 +8,7 @@ from PIL import Image
 
 from facechain.gan.producing.filtering.build_release_filter import calibrate_filter
 from facechain.gan.real_faces.data_record import DataRecord, TrainedSet
-from facechain.gan.real_faces.datasets import FaceSet, open_dataset, remember_real
+from facechain.gan.real_faces.datasets import FaceSet, open_dataset
 from facechain.gan.real_faces.training_files import (
     LIST_FILE,
     coverage_of,
@@ -83,7 +83,7 @@ def test_without_a_run_the_reference_must_cover_every_run_on_that_data(tmp_path,
 
 def test_a_run_whose_data_is_partly_away_is_learned_fully_once_that_is_back(tmp_path, monkeypatch):
     write_tree(tmp_path / "ours", {f"{number}.png": face(number) for number in range(3)})
-    data, run = remember_real(tmp_path / "ours", resolution=8), tmp_path / "run"
+    data, run = open_dataset(tmp_path / "ours", resolution=8, as_real=True), tmp_path / "run"
     write_training_list(run, data)
     write_real_faces(run, data.real_keys)
     DataRecord(digest=data.digest, path=str(tmp_path / "ours"), inherited=()).save(run)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import RefusedError
 from facechain.client.base.responses import Fields, NodeStatus
+from facechain.client.submitting.lookups.key_rotation_lookup import stolen_since, successors
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import next_sequence, status_if_held
 from facechain.client.submitting.outbox.store import drop_command
@@ -24,8 +25,6 @@ from facechain.consensus.payloads import KeyRotate
 from facechain.node.keys.keystore import Keystore
 from facechain.node.repair_advice import command_in
 from facechain.system.data_dir import DataDir
-
-from .key_rotation_lookup import stolen_since, successors
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from facechain.client.base.responses import Fields
-from facechain.client.submitting.batch_parts import registered_records
-from facechain.client.submitting.key_rotation_lookup import predecessors
+from facechain.client.submitting.lookups.batch_parts import registered_records
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.media.files.image_finder import join_names

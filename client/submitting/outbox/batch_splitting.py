@@ -15,8 +15,9 @@ from facechain.consensus.statement import ABSENT, BatchHeader, group_id, seed_co
 from facechain.media.dataset.stage_records import resolve
 
 if TYPE_CHECKING:
-    from facechain.client.submitting.outbox.store import Draft
     from facechain.consensus.params import Params
+
+    from .store import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704
 """Upper bound on the bytes that a statement which registers images needs besides the images' hashes.

@@ -10,7 +10,6 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Final
@@ -20,10 +19,9 @@ from facechain.client.base.errors import CheckFailedError, ClientError, NotFound
 from facechain.client.base.links import batch_link
 from facechain.client.base.versions import newer_version
 from facechain.client.batch.published_folder import matching_names
-from facechain.client.submitting.checks.earlier_claims import still_claimed
-from facechain.client.submitting.checks.erased_pixels import erased_warnings
-from facechain.client.submitting.checks.withdrawn_models import earlier_stages, known_stages
+from facechain.client.submitting.gate.erased_pixels import erased_warnings
 from facechain.client.submitting.gate.refusal import NotConfirmedError
+from facechain.client.submitting.lookups.batch_parts import all_parts, registered_records, stage_details
 from facechain.client.submitting.upkeep.lost_batches import is_wholly_withdrawn
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.base.steps import Step
@@ -48,15 +46,16 @@ from facechain.media.option_advice import SAY_YES
 from facechain.media.privacy.rules import Finding
 from facechain.system.errors import FileRejected
 
-from .batch_parts import all_parts, registered_records, stage_details
+from .earlier_claims import still_claimed
+from .submission import LikelyMistake, Submission
+from .withdrawn_models import earlier_stages, known_stages
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
-    from facechain.client.submitting.checks.submission import Submission
     from facechain.client.submitting.outbox.store import Draft, OutboxBatch
+    from facechain.client.submitting.versions.replaced_version import EarlierVersion
 
-    from .replaced_version import EarlierVersion
 
 IMAGES_LOOKED_UP: Final = 5
 """How many images of a folder are looked up, to find out whether its author has published it before."""
@@ -68,19 +67,6 @@ _PRUNED: Final = (
     "the node has pruned the earlier version, and this data directory does not have it, so its title, terms, "
     "attachments and privacy are not inherited"
 )
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LikelyMistake:
-    """A property of a batch that its author probably did not intend."""
-
-    warning: str
-    options: tuple[tuple[str, str | None], ...] = ()
-    """The options of `submit`, with their values, that avoid the mistake."""
-    condition: str = "that is not what you meant"
-    """When those options are right."""
-    is_asked_about: bool = True
-    """Whether the batch needs a yes. Otherwise going on harms nobody, and the warning only informs."""
 
 
 async def erased_files(batch: Submission) -> list[LikelyMistake]:

@@ -25,10 +25,17 @@ from facechain.client.submitting.checks.fixed_details import (
     author_name,
     check_registered_title,
 )
+from facechain.client.submitting.checks.reuse import more_public_batch, reusable
+from facechain.client.submitting.lookups.batch_parts import registered_parts
+from facechain.client.submitting.lookups.key_rotation_lookup import NO_ROLE, advice_without_role
+from facechain.client.submitting.lookups.publication import already_public, already_public_warnings
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.client.submitting.outbox.store import RESUME_COMMAND, Outbox, OutboxBatch
+from facechain.client.submitting.receipts import SubmissionReceipt
 from facechain.client.submitting.removals.shared_images import removed_images
+from facechain.client.submitting.request import Progress
 from facechain.client.submitting.upkeep.lost_batches import BatchWithdrawn
+from facechain.client.submitting.versions.predecessor import UnknownPredecessorError, with_predecessor
 from facechain.consensus.base.bounded_json import parse_json
 from facechain.consensus.base.hashing import sha256
 from facechain.consensus.base.steps import Plan, Step, StepKind
@@ -45,14 +52,8 @@ from facechain.media.dataset.registration_file import (
 )
 from facechain.system.errors import FileRejected
 
-from .batch_parts import registered_parts
 from .batch_upload import BatchUpload
-from .key_rotation_lookup import NO_ROLE, advice_without_role
-from .predecessor import UnknownPredecessorError, with_predecessor
 from .prepared_batch import PreparedBatch, prepare_batch
-from .publication import already_public, already_public_warnings
-from .receipts import SubmissionReceipt
-from .reuse import more_public_batch, reusable
 from .statement_sender import StatementSender
 
 if TYPE_CHECKING:
@@ -73,9 +74,6 @@ RESUME_ADVICE: Final = Step("to send it, run ", RESUME_COMMAND, kind=StepKind.RE
 
 pause = asyncio.sleep
 """The sleep function used between polls, which tests replace."""
-
-Progress = Callable[[str, int, int], None]
-"""A progress callback, called with the step's name, the count done and the total."""
 
 
 class BatchDelivery:

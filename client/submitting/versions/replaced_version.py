@@ -13,6 +13,7 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.attachment_download import download_list
 from facechain.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.client.base.responses import Fields
+from facechain.client.submitting.lookups.batch_parts import generation_at, stage_at, stage_details
 from facechain.client.submitting.outbox.batch_index import BatchIndex, generation_of
 from facechain.consensus.audit.model_terms import image_terms
 from facechain.consensus.withhold_or_erase_requests import Publication
@@ -20,7 +21,6 @@ from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.dataset.file_list import FileList
 from facechain.media.dataset.title import safe_title, title_in
 
-from .batch_parts import generation_at, stage_at, stage_details
 from .predecessor import find_predecessor
 
 if TYPE_CHECKING:

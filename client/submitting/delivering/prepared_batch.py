@@ -5,13 +5,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.submitting.outbox.batch_splitting import Part, split
+from facechain.client.submitting.outbox.statement_signing import check_same_network
+from facechain.client.submitting.receipts import StatementProgress
 from facechain.client.submitting.removals.pending_erasures import PendingErasures
 from facechain.client.submitting.upkeep.lost_batches import statement_slots
 from facechain.client.submitting.uploads.upload_result import UploadResult
-
-from .batch_splitting import Part, split
-from .receipts import StatementProgress
-from .statement_signing import check_same_network
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -9,15 +9,14 @@ from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError
 from facechain.client.batch.batch_listing import attached_folders
 from facechain.client.submitting.checks.daily_quota import quota_warnings
+from facechain.client.submitting.lookups.publication import already_public, already_public_warnings
+from facechain.client.submitting.outbox.batch_splitting import records_per_part, split
 from facechain.consensus.base.short_repr import short_repr
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.file_list import FileList, FolderSummary
 from facechain.media.dataset.folder_listing import counted_images
 from facechain.media.dataset.published_model import RISKS
 from facechain.media.marks.generator_model import name_for_programs
-
-from .batch_splitting import records_per_part, split
-from .publication import already_public, already_public_warnings
 
 if TYPE_CHECKING:
     from facechain.client.submitting.checks.submission import Submission

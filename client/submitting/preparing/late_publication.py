@@ -5,12 +5,13 @@ which passes the whole gate.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from facechain.client.base.errors import RefusedError, UsageError
 from facechain.client.batch.stated_details import has_fixed_terms, with_details
+from facechain.client.submitting.checks.submission import PendingLabels
 from facechain.client.submitting.outbox.batch_index import BatchIndex
 from facechain.consensus.audit.batch_versions import REPLACES_DETAIL
 from facechain.media.dataset.label_commitment import commit_to_labels
@@ -27,16 +28,7 @@ from facechain.system.errors import ConfigError
 if TYPE_CHECKING:
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Outbox
-
-    from .request import SubmitRequest
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PendingLabels:
-    """The author's columns that a submission publishes, and the files that it must write into the folder for that."""
-
-    columns: tuple[str, ...] = ()
-    files: dict[Path, bytes] = field(default_factory=dict)
+    from facechain.client.submitting.request import SubmitRequest
 
 
 def as_published(outbox: Outbox, folder: BatchFolder, request: SubmitRequest) -> BatchFolder:

@@ -3,9 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from facechain.client.submitting.batch_parts import stage_details
 from facechain.consensus.withhold_or_erase_requests import FileState, Publication
 from facechain.media.files.image_finder import join_names
+
+from .batch_parts import stage_details
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

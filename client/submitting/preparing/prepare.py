@@ -9,19 +9,18 @@ from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.submitting.checks.all_checks import check_submission
-from facechain.client.submitting.checks.submission import Submission
+from facechain.client.submitting.checks.submission import PendingLabels, Submission
 from facechain.client.submitting.gate.candidate import Candidate
 
 from .inheritance import read_version
-from .late_publication import PendingLabels, with_published_labels
+from .late_publication import with_published_labels
 from .planning import draft_of, with_choices
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Outbox
-
-    from .request import SubmitRequest
+    from facechain.client.submitting.request import SubmitRequest
 
 
 async def prepare(

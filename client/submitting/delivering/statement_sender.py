@@ -21,12 +21,15 @@ from facechain.client.base.final_blocks import check_final_blocks
 from facechain.client.base.node_requests import NodeRefused
 from facechain.client.base.responses import Receipt, StatementStatus
 from facechain.client.submitting.checks.private_digest import digest_warnings, signed_digest_warning
+from facechain.client.submitting.checks.reuse import reusable
 from facechain.client.submitting.checks.withdrawn_models import (
     check_models,
     known_stages,
     named_stages,
     withdrawn_twins,
 )
+from facechain.client.submitting.lookups.publication import publication_of
+from facechain.client.submitting.outbox.batch_splitting import Part, part_header
 from facechain.client.submitting.outbox.sent_decisions import SentDecisions
 from facechain.client.submitting.outbox.sequence_numbers import (
     SEQUENCE_REFUSALS,
@@ -35,6 +38,8 @@ from facechain.client.submitting.outbox.sequence_numbers import (
     next_sequence,
     signing_lock,
 )
+from facechain.client.submitting.outbox.statement_signing import sign_now
+from facechain.client.submitting.receipts import MISSING, StatementProgress
 from facechain.client.submitting.removals.attachment_erasure import erasure_name
 from facechain.client.submitting.removals.shared_images import removed_images
 from facechain.client.submitting.upkeep.lost_batches import (
@@ -50,13 +55,8 @@ from facechain.consensus.payloads import AnyPayload, Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 
-from .batch_splitting import Part, part_header
 from .prepared_batch import BatchProgress, PreparedBatch, prepare_batch
-from .publication import publication_of
-from .receipts import MISSING, StatementProgress
-from .reuse import reusable
 from .signing_again import check_in_step, check_not_signed_by_successor, check_really_lost
-from .statement_signing import sign_now
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

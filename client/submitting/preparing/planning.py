@@ -33,8 +33,7 @@ from facechain.media.marks.generator_model import Model
 from facechain.media.option_advice import PUBLISH_FOLDER
 
 if TYPE_CHECKING:
-    from .delivery import Progress
-    from .request import SubmitRequest
+    from facechain.client.submitting.request import Progress, SubmitRequest
 
 
 def read_request(request: SubmitRequest, on_progress: Progress) -> BatchFolder:

@@ -5,17 +5,16 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from facechain.client.base.asyncio_bridge import in_thread
+from facechain.client.submitting.versions.replaced_version import find_earlier, with_files, with_model_terms
 from facechain.consensus.audit.batch_versions import predecessor_in
 
 from .late_publication import as_published
-from .replaced_version import find_earlier, with_files, with_model_terms
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
     from facechain.client.batch.batch_reader import BatchFolder
     from facechain.client.submitting.outbox.store import Outbox
-
-    from .request import SubmitRequest
+    from facechain.client.submitting.request import SubmitRequest
 
 
 async def read_version(

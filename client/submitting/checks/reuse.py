@@ -13,7 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import ClientError, NotFoundError
-from facechain.client.submitting.publication import ALREADY_PUBLIC, publication_of
+from facechain.client.submitting.lookups.batch_parts import all_parts, stage_details
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors, stolen_since
+from facechain.client.submitting.lookups.publication import ALREADY_PUBLIC, publication_of
+from facechain.client.submitting.outbox.batch_splitting import Part, part_header, split
 from facechain.client.submitting.uploads.attachment_upload import attachment_at_node
 from facechain.client.submitting.uploads.label_upload import labels_at_node
 from facechain.client.submitting.uploads.upload_result import UploadState
@@ -22,10 +25,6 @@ from facechain.consensus.statement import ABSENT
 from facechain.media.dataset.attachments import recorded_files
 from facechain.media.dataset.label_digest import DIGEST_DETAIL
 from facechain.media.dataset.title import title_in
-
-from .batch_parts import all_parts, stage_details
-from .batch_splitting import Part, part_header, split
-from .key_rotation_lookup import predecessors, stolen_since
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING
 from facechain.client.base.asyncio_bridge import in_thread
 from facechain.client.base.errors import RefusedError
 from facechain.client.base.final_blocks import check_final_blocks
-from facechain.client.submitting.outbox.sequence_numbers import next_sequence, signing_lock
 from facechain.consensus.base.steps import Step, StepKind
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
+
+from .sequence_numbers import next_sequence, signing_lock
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi
@@ -49,9 +50,9 @@ class Author:
 
         If `wait` is above 0, first wait until the statement has that many confirmations.
         """
-        from facechain.client.submitting.outbox.sent_decisions import SentDecisions
+        from facechain.client.submitting.lookups.key_rotation_lookup import NO_ROLE, advice_for_kind
 
-        from .key_rotation_lookup import NO_ROLE, advice_for_kind
+        from .sent_decisions import SentDecisions
 
         status = await self.greet(client)
         check_final_blocks(status)

@@ -14,12 +14,11 @@ from facechain.client.base.errors import NotFoundError, UnreachableError, UsageE
 from facechain.client.base.links import linked_batch_id, read_batch_id, read_link
 from facechain.client.base.responses import Fields, Receipt
 from facechain.client.base.versions import versions_of
+from facechain.client.submitting.lookups.batch_parts import all_parts, stage_details
+from facechain.client.submitting.lookups.key_rotation_lookup import predecessors
 from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL, version_number
 from facechain.consensus.base.steps import Command, Step
 from facechain.media.dataset.link import BatchLink, is_web_address
-
-from .batch_parts import all_parts, stage_details
-from .key_rotation_lookup import predecessors
 
 if TYPE_CHECKING:
     from facechain.client.base.low_level_client import NodeApi

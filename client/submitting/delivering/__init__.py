@@ -1,0 +1,1 @@
+"""Signs and sends the statements of a saved batch, and has its files uploaded. Start at `delivery.py`."""

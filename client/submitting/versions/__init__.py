@@ -1,0 +1,1 @@
+"""Finds the version that a submission replaces, and what that version states."""
