@@ -29,6 +29,7 @@ from facechain.media.errors import OutOfMemoryError, TargetExistsError
 from facechain.media.faces.alignment import Box
 from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
 from facechain.media.pixels.limits import ImageRejected
+from facechain.media.privacy.facts import Row
 from facechain.media.privacy.known_images import KnownImages, NotRecordedError
 from facechain.system.errors import ConfigError, ExplainedError
 from facechain.system.files.file_names import NAS_FOLDER_NAMES
@@ -55,6 +56,9 @@ if TYPE_CHECKING:
     from facechain.media.marks.marker import Marker
 
     from .painter import FacePainter
+
+UNSAVED_ROWS_MAX = 500
+"""The facts about a hundred photographs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -225,6 +229,8 @@ class FolderRun:
     _photograph_hashes: dict[str, bytes] = field(default_factory=dict)
     _copies: dict[bytes, dict[str, FoundImage]] = field(default_factory=dict)
     """The finished photographs that have each hash, by the names of their results."""
+    _unsaved_rows: list[Row] = field(default_factory=list)
+    """What `memory` has yet to be told. A synced write takes longer than anonymising a crop, so many share one."""
 
     def __post_init__(self) -> None:
         entries, saved = self.folder.deleted | self.folder.entries, self.review.saved if self.review else {}
@@ -247,6 +253,8 @@ class FolderRun:
                 on_progress("anonymize", number, len(self.images))
                 at, outcome = next(outcomes)
                 results[at] = self._finish(self.images[at], outcome)
+                if len(self._unsaved_rows) >= UNSAVED_ROWS_MAX:
+                    self.remember()
         places = {image.name: at for at, image in enumerate(self.images)}
         for name in list(self._photograph_hashes):
             for copy, file in self.cover_copies(name):
@@ -255,12 +263,18 @@ class FolderRun:
                         results[places[copy.name]] = merged_files(before, after)
                     case _:
                         results[places[copy.name]] = file
+        self.remember()
         self.folder.flush()
         ordered = [*self._unknown_names(), *(results[at] for at in sorted(results))]
         return self.report(
             (item for item in ordered if isinstance(item, AnonymizedFile)),
             (item for item in ordered if isinstance(item, RefusedFile)),
         )
+
+    def remember(self) -> None:
+        """Tell `memory` about the photographs so far. After a kill, the next run learns the last ones as it skips them."""
+        self.memory.add(self._unsaved_rows)
+        self._unsaved_rows.clear()
 
     def cover_copies(self, name: str) -> Iterator[tuple[FoundImage, AnonymizedFile | RefusedFile]]:
         """Hide what decisions hide in the result `name` in the results of byte-identical photographs too.
@@ -325,10 +339,10 @@ class FolderRun:
             job, done = outcome()
             if done and done.is_changed:  # signing it may fail
                 self.real_faces.learn(image, job, done)
-                self.memory.add(done.rows)
+                self._unsaved_rows.extend(done.rows)
             if done and not self.anonymizer.replace and "replace" in done.other_options:
                 self.real_faces.learn(image, job, done)
-                self.memory.add(done.rows)
+                self._unsaved_rows.extend(done.rows)
                 return RefusedFile(source=image.name, error=self._has_replaced_faces(image))
             return self.store(image, job, mark_photograph(job, done, self.anonymizer.marker))
         except NotRecordedError:
@@ -397,7 +411,7 @@ class FolderRun:
         name = image.output_name
         if done is None:
             raise self.folder.taken_error(image)
-        self.memory.add(done.rows)
+        self._unsaved_rows.extend(done.rows)
         if self.review and done.state and job.states[:1] != (done.state,):
             present = job.earlier and sha256(job.earlier[0])
             earlier = [state for state in job.states if state.entry.file_hash == present] or job.states
@@ -497,7 +511,7 @@ def open_run(
         renamed = list(map(anonymizer.output.renamed, images))
         if review is not None:
             review.match_names(image.output_name for image in renamed)
-        yield FolderRun(
+        run = FolderRun(
             images=renamed,
             folder=folder,
             anonymizer=anonymizer,
@@ -505,3 +519,7 @@ def open_run(
             real_faces=RealFaceSearch(folder, review),
             memory=memory,
         )
+        try:
+            yield run
+        finally:
+            run.remember()

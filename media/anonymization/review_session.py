@@ -152,6 +152,7 @@ class ReviewSession:
             if decisions is not None:
                 self.folder.decide(name, done.state.decisions)
             file = run.store(image, job, done)
+            run.remember()
             self._files[file.result] = merged_files(self._files.get(file.result, file), file)
             if done.entry != entry:
                 run.folder.save_listings()
