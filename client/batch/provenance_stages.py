@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Final
 
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.payloads import MAX_STAGE_DETAILS
+from facechain.consensus.payloads import MAX_STAGE_DETAILS, Stage
 from facechain.consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL
 from facechain.media.dataset.stage_records import StageError, StageRecord, extend
 
@@ -130,8 +131,15 @@ def read_stage_list(value: object, what: str) -> tuple[StageRecord, ...]:
     found = []
     try:
         for item in value:
-            found.append(StageRecord.from_json(item))  # noqa: PERF401 - the message counts them
+            stage = StageRecord.from_json(item)
+            # Nodes also refuse texts with control characters.
+            Stage.decode(stage.payload(dict.fromkeys(stage.inputs, bytes(32))).encode())
+            found.append(stage)
         return extend(found)
+    except DecodeError as error:
+        raise BatchRejected(
+            f"{what}: stage {len(found)}: {error.what}", expected=str(error.expected), got=str(error.got)
+        ) from error
     except StageError as error:
         where = what if len(found) == len(value) else f"{what}: stage {len(found)}"
         raise BatchRejected(f"{where}: {error.message}", advice=error.advice) from error

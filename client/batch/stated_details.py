@@ -61,10 +61,9 @@ def with_details(folder: BatchFolder, added: Mapping[str, str], *, option: str) 
     """
     stages = {stage.label: stage for stage in folder.stages}
     own = _empty_stage(folder) if folder.clustering is None else stages.get(folder.clustering)
-    if own is not None:
-        details = dict(own.details) | dict(added)
+    if own is not None and len(details := dict(own.details) | dict(added)) <= MAX_STAGE_DETAILS:
         stages[own.label] = replace(own, details=tuple(sorted(details.items())))
-        if len(details) <= MAX_STAGE_DETAILS and len(stages) <= STAGES_MAX:
+        if len(stages) <= STAGES_MAX:
             return replace(folder, stages=tuple(stages.values()), clustering=own.label)
     raise BatchRejected(
         f"cannot add {'a title' if option == '--title' else option} to the stages of {folder.path}",

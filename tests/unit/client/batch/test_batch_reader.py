@@ -190,6 +190,7 @@ def test_stage_records_that_break_a_limit_or_an_order_are_refused(tmp_path: Path
     stages = json.loads((path / "batch.json").read_text())["stages"]
     for changed, message in (
         ([{**stages[0], "name": "x" * 200}], "stage 0: .*name.*at most 128 bytes"),
+        ([{**stages[0], "details": [["notes", "line 1\nline 2"]]}], "stage 0: "),
         ([{**stages[0], "label": ""}], "unique label"),
         ([stages[0], stages[0]], "unique label"),
         ([stages[1]], "is not an earlier stage"),
