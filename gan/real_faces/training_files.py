@@ -10,7 +10,7 @@ Source: ``docs/formats.md``, section "Training images".
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -29,7 +29,7 @@ from facechain.system.files.synced import make_folders
 from .data_record import OPERATOR_FOLDER, TrainedSet, plain_digest, read_data_record
 from .datasets import IMAGE_SUFFIXES, FaceSet
 from .ingest_statistics import IngestStatistics
-from .list_files import list_files
+from .list_files import File, list_files
 from .reading_rules import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of a run's layout
 from .reading_rules import LATEST_RULES
 from .remembered_faces import RealFaces, face_rows, list_key, remember_place, split_keys
@@ -107,6 +107,8 @@ def remember_run(run: Path, index: KnownImages) -> None:
             )
     except _DataGoneError:
         index.add_once(sha256(listed), partial(face_rows, listed, b""))
+    except _DataIncompleteError:
+        pass  # the rest is learned once it is back
     if record and data:
         remember_place(index, record.digest, data)
     if record and keys is not None:
@@ -114,25 +116,37 @@ def remember_run(run: Path, index: KnownImages) -> None:
 
 
 class _DataGoneError(Exception):
-    """A run's data cannot be read, or some of its images are gone."""
+    """A run's data cannot be read, or other images have taken its place."""
 
 
-def _rows_from_data(index: KnownImages, data: Path | None, listed: bytes, *, is_older: bool) -> Iterator[Row]:
+class _DataIncompleteError(Exception):
+    """Some of a run's images are gone. The others have been learned."""
+
+
+def _rows_from_data(index: KnownImages, data: Path | None, listed: bytes, *, is_older: bool) -> Iterable[Row]:
+    """Learn a run's faces from its data, unless that has the same files as last time. Raise an error if any are gone."""
     if data is None:
         raise _DataGoneError
-    real, keys = RealFaces(data), set(split_keys(listed))
-    try:
-        files = list_files(data, IngestStatistics(), LATEST_RULES)
-        read = {real.take_file(file, only=None if is_older else keys) for file in files}
-    except (OSError, ExplainedError) as error:
-        raise _DataGoneError from error
-    if keys.isdisjoint(read):
-        raise _DataGoneError
-    rows = chain(rows_of(Fact.REAL, keys - read), face_rows(*real.hashes()))
-    if not read.issuperset(list(split_keys(listed))[::2]):  # each file's key is followed by another
-        index.add(rows)  # the rest is learned once it is back
-        raise _DataGoneError
-    return rows
+    real, keys, read = RealFaces(data), set(split_keys(listed)), set[bytes]()
+
+    def from_files[T](take: Callable[[File], T]) -> list[T]:
+        try:
+            return list(map(take, list_files(data, IngestStatistics(), LATEST_RULES)))
+        except (OSError, ExplainedError) as error:
+            raise _DataGoneError from error
+
+    def rows() -> Iterator[Row]:
+        read.update(from_files(partial(real.take_file, only=None if is_older else keys)))
+        if keys.isdisjoint(read):
+            raise _DataGoneError
+        return chain(rows_of(Fact.REAL, keys - read), face_rows(*real.hashes()))
+
+    names = from_files(lambda file: os.fsencode(file.path))
+    index.add_once(sha256(list_key(listed) + b"\0".join(names)), rows)
+    # A newer run lists each file's key together with that of its pixels.
+    if not read.issuperset(list(split_keys(listed))[:: 1 if is_older else 2]):
+        raise _DataIncompleteError
+    return ()
 
 
 def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, lacks_start: bool) -> Coverage:
