@@ -10,6 +10,7 @@ import zlib
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from typing import IO
 
 import numpy as np
@@ -34,6 +35,14 @@ class CandidateLog:
         self.spool = ImageSpool(pixels)
         self._log = log
         log.seek(0)
+
+    def began_on_gpu(self) -> bool:
+        """Return whether a GPU computed the first saved micro-batch. Call this before `candidates`."""
+        line = self._log.readline()
+        self._log.seek(0)
+        with suppress(KeyError, TypeError, ValueError):
+            return bool(json.loads(line)["computed_by"]["device"] == "cuda")
+        return False
 
     def candidates(self, draw: Draw, blocks: range, micro_batch: int) -> Iterator[Chunk]:
         """Yield the micro-batches `blocks`: first those that are saved, and then the others from `draw`."""

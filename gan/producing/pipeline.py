@@ -15,11 +15,13 @@ from typing import Final
 
 from threadpoolctl import threadpool_limits
 
+from facechain.gan.base.errors import GpuUnavailableError
 from facechain.gan.models.generators.generation import Renderer
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.marks.origin_label import OriginLabel
 from facechain.media.pixels.png_encoding import PngEncoding
 from facechain.system.files.synced import close_to_others
+from facechain.system.gpus import is_gpu_expected
 
 from . import stages
 from .batch_clusters import BatchClusters, load_libraries_meanwhile
@@ -77,7 +79,7 @@ def write_batch(
     )
     with ExitStack() as stack:
         scratch = stack.enter_context(scratch_file(folder.parent))
-        workers, generate_and_filter = _open_workers(producer, stack)
+        workers, generate_and_filter = _open_workers(producer, stack, began_on_gpu=candidates.began_on_gpu())
         load_libraries_meanwhile()
         chunks: Iterator[Chunk] = workers.watch(selection.choose(generate_and_filter, on_progress))
         first = next(chunks)
@@ -115,7 +117,7 @@ def _chunk_images(producer: Producer) -> int:
     return images
 
 
-def _open_workers(producer: Producer, stack: ExitStack) -> tuple[Workers, Draw]:
+def _open_workers(producer: Producer, stack: ExitStack, *, began_on_gpu: bool) -> tuple[Workers, Draw]:
     """Return the workers, and the function that generates and filters with them. `stack` ends them."""
     options, settings, loaded = producer.options, producer.settings, producer.source.loaded
     renderer: Renderer | FolderReader | None = None
@@ -134,6 +136,16 @@ def _open_workers(producer: Producer, stack: ExitStack) -> tuple[Workers, Draw]:
             workers=settings.workers,
             portraits=options.portraits,
         )
+        if (
+            began_on_gpu
+            and settings.device == "auto"
+            and renderer.facts["device"] == "cpu"
+            and is_gpu_expected()
+        ):
+            raise GpuUnavailableError(
+                "this batch was begun on a GPU, but none can be used now",
+                advice="try again when the GPU is free, or finish the batch with --device cpu",
+            )
     # The limit belongs to the whole process. Sums that were split among threads would differ in the last bits.
     stack.enter_context(threadpool_limits(limits=1))
     workers = stack.enter_context(

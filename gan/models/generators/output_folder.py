@@ -133,7 +133,7 @@ def _other_images(path: Path) -> ConfigError:
     return ConfigError(
         f"the output folder {path.parent} already contains images that this run would not generate, such as "
         f"{path.name}",
-        advice="choose another --out, or use the same --seed and options as the earlier run",
+        advice="choose another --out, or use the same --seed, --device and options as the earlier run",
     )
 
 

@@ -11,12 +11,14 @@ import onnx
 import pytest
 import torch
 
+from facechain.cli.main import run
 from facechain.gan.base.device import DeviceError, open_device, torch_threads
 from facechain.gan.base.errors import ConfigError, GpuFullError
 from facechain.gan.models.expression.annotate_batch_folder import FaceClassifier
 from facechain.gan.models.generators import onnx_generator
 from facechain.gan.models.generators.generation import Renderer
 from facechain.gan.models.generators.load_generator import open_any_generator
+from facechain.gan.producing import pipeline
 from support.pretend_cuda import A100, FULL, NEARLY_FULL, pretend_cuda
 
 PRECISIONS = """
@@ -62,6 +64,28 @@ def test_auto_generates_on_the_cpu_if_the_gpu_is_full(generator, card, caplog):
             renderer_of(generator, "cuda")
     assert renderer.facts["device"] == "cpu"
     assert "running on the CPU instead of GPU 0: the GPU is out of memory" in caplog.text
+
+
+def test_a_batch_that_began_on_the_gpu_is_not_finished_on_the_cpu_unasked(tmp_path, monkeypatch, capsys):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    command = [
+        "produce",
+        "--generator=celeba-32",
+        "--count=4",
+        "--micro-batch=2",
+        "--no-submit",
+        f"--out={tmp_path}/batch",
+    ]
+    monkeypatch.setattr(pipeline, "is_gpu_expected", lambda: True)
+    with monkeypatch.context() as patch, pretend_cuda(A100):
+        patch.setattr(pipeline, "write_batch_records", interrupt)
+        assert run(command) == 130
+    with pretend_cuda(FULL):
+        assert run(command) == 5
+        assert "begun on a GPU" in capsys.readouterr().err
+        assert run([*command, "--device=cpu"]) == 0
 
 
 def test_a_gpu_with_room_for_only_the_weights_is_skipped():
