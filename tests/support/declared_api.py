@@ -108,10 +108,11 @@ def _of_chain(node: NodeClient) -> Iterator[object]:
 
 
 def _of_marks(node: NodeClient, server: ApiThread, folder: Path) -> Iterator[object]:
-    face = folder / "face.png"
+    face, real = folder / "face.png", folder / "real.png"
+    real.write_bytes(make_picture(301, side=64).data)
     face.write_bytes(make_picture(300, side=64).data)
-    yield anonymize_image(face.read_bytes(), ALIGNED, replace=False)
-    yield anonymize_files(face, folder / "anonymized", ALIGNED, replace=False)
+    yield anonymize_image(real.read_bytes(), ALIGNED, replace=False)
+    yield anonymize_files(real, folder / "anonymized", ALIGNED, replace=False)
     with marker() as signing:
         yield mark_files(face, folder / "marked", signing)
     options = {"key": SUBMITTER, "token": server.token, "data_dir": folder / "marks", **signer_files(folder)}

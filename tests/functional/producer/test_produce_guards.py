@@ -9,7 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.client.base.low_level_client import NodeApi
-from facechain.client.submitting.checks import produced_batch_checks
+from facechain.client.submitting.checks import all_checks, produced_batch_checks
 from facechain.consensus.audit.model_terms import CELEBA_TERMS
 from support.cluster_charts import skip_charts
 from support.commands import output
@@ -73,8 +73,11 @@ def test_first_does_not_publish_the_seed_of_a_batch_that_submit_made_private(
         assert run([*private, "--api", silent]) == 4
     said = {"chain": "would publish the seed of a private batch", "outbox": "private batch has this seed"}
     assert said[known_to] in refusal(capsys, *more, "--out", "more")
-    assert run(["submit", "--batch", "queued", *SEND, "--api", silent]) == 4
-    assert run(["submit", "--resume"]) == 3
+    code = run(["submit", "--batch", "queued", *SEND, "--api", silent])
+    if known_to == "chain":  # only the node knows, so the batch waits for it
+        assert code == 4
+        code = run(["submit", "--resume"])
+    assert code == 3
     assert "would publish the seed" in capsys.readouterr().err
     assert run(["audit", "queued/images/00000002.png"]) == 1
 
@@ -111,7 +114,8 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
     async def unchecked_as_in_0_5_0(*_, **__):
         pass
 
-    monkeypatch.setattr(produced_batch_checks, "_check_model", unchecked_as_in_0_5_0)
+    for module in (produced_batch_checks, all_checks):
+        monkeypatch.setattr(module, "check_model_statement", unchecked_as_in_0_5_0)
     output(capsys, "submit", "--batch", "celeba", *SEND)
     assert provenance_of(capsys, "celeba")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
 
