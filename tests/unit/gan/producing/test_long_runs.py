@@ -55,8 +55,8 @@ def engine(monkeypatch):
             assert run([*COMMAND, *options]) == 130
             self.generated, self.stop = [], None
 
-    def watched(source, blocks):
-        for block, chunk in zip(blocks, generate(source, blocks), strict=True):
+    def watched(source, blocks, **options):
+        for block, chunk in zip(blocks, generate(source, blocks, **options), strict=True):
             if block == watch.stop:
                 raise KeyboardInterrupt
             watch.generated.append(block)
