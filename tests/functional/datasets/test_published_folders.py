@@ -503,9 +503,10 @@ def test_terms_alone_publish_no_names_and_cannot_be_changed(capsys, data_dir):
     receipt = output(capsys, *SUBMIT, "--terms", "CC0")
     assert fetch(capsys, receipt)["terms"] == "CC0"
     assert not any(b"ann/" in data for data in read_tree("theirs").values())
-    for _ in ("with the outbox", "without it"):
-        assert "different terms" in said(capsys, *SUBMIT, "--terms", "mine", code=3)
-        shutil.rmtree(data_dir / "outbox")
+    assert "different terms" in said(capsys, *SUBMIT, "--terms", "mine", code=3)
+    shutil.rmtree(data_dir / "outbox")
+    assert "different terms" in said(capsys, *SUBMIT, "--terms", "mine", code=3)
+    assert not (data_dir / "outbox").exists()
     assert output(capsys, *SUBMIT, "--terms", "CC0")["link"] == receipt["link"]
 
 
