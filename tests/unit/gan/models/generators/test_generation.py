@@ -108,7 +108,11 @@ def test_two_processes_write_the_same_bytes(
         [sys.executable, "-c", SCRIPT, str(run_folder / "generator.safetensors"), str(tmp_path / "b"), "2"],
         check=True,
         timeout=280,
-        env={"PYTHONPATH": str(Path(__file__).parents[5] / ".layout"), "PATH": "/usr/bin:/bin"},
+        env={
+            "PYTHONPATH": str(Path(__file__).parents[5] / ".layout"),
+            "PATH": "/usr/bin:/bin",
+            "XDG_DATA_HOME": str(tmp_path / "home"),
+        },
     )
     names = sorted(path.name for path in (tmp_path / "a").iterdir())
     assert len(names) == 22
