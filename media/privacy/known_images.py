@@ -2,8 +2,9 @@
 
 Each data directory has one file of `facts`, which nothing can rebuild. What concerns real people is written both to the
 command's data directory and to the user's default one, and both are read, so it does not matter which directory
-each command used. The many rows about generated images stay in the data directory. Whoever writes an image adds its
-facts first, so that no crash leaves a finished file unknown.
+each command used. The many rows about generated images stay in the data directory. A command adds an image's facts before it
+writes the image, so that no crash leaves a finished file unknown. `anonymize` adds them for about a hundred photographs at
+a time instead, and learns the last ones when it is run again.
 
 The files reveal who was in a training set, and a perceptual hash amounts to a blurred portrait, so only their owner
 can read them.
